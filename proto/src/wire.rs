@@ -1986,7 +1986,8 @@ pub struct Phrase {
     /// The text. It may come from a client.
     #[prost(string, tag = "1")]
     pub text: ::prost::alloc::string::String,
-    /// `queue` for the name of a queue, `name` for other names, `figure` for the figure that matters. Empty: plain text.
+    /// `queue` for the name of a queue, `name` for other names, `figure` for the figure that matters, `quote` for the error of a
+    /// client, and `title-end` for the punctuation between the title and the cause. Empty: plain text.
     #[prost(string, tag = "2")]
     pub style: ::prost::alloc::string::String,
 }
@@ -2100,6 +2101,9 @@ pub struct HistoryStep {
     /// Attempts that failed in it.
     #[prost(uint64, tag = "6")]
     pub failed: u64,
+    /// The mean time that a handler took for the attempts that ended in it. Absent: none ended. Needs `0.1.1`.
+    #[prost(uint64, optional, tag = "7")]
+    pub handler_ms: ::core::option::Option<u64>,
 }
 /// Something that may explain a curve.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

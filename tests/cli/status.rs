@@ -65,10 +65,10 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     let of_rest = ask(demo.http, "GET", "/api/v1/status", &[], b"").ok();
     for (queue, kind, minutes, cause, remedy) in [
         ("payments", "refused", 11, &["old-till", "amount_cents"][..], "qwer-q queue refusals payments"),
-        ("stock", "stuck-keys", 19, &["sku-9017", "messages behind it", "warehouse HAM has no bin"], "qwer-q message reject stock"),
+        ("stock", "stuck-keys", 19, &["sku-9017", "messages wait for it", "warehouse HAM has no bin"], "qwer-q message reject stock"),
         ("invoices", "handler-hangs", 9, &["pdf-0 at 127.0.0.1:", "keeps extending its lease"], "qwer-q message retry invoices"),
-        ("newsletter", "no-consumer", 16, &["The last one was campaigns-0"], "qwer-q peek newsletter"),
-        ("mails", "behind", 9, &["min late and falls behind by", "mailer-0 takes", "one at a time"], "qwer-q explain mails"),
+        ("newsletter", "no-consumer", 16, &["The last consumer was campaigns-0"], "qwer-q peek newsletter"),
+        ("mails", "behind", 9, &["min, which grows by", "mailer-0 takes", "one at a time"], "qwer-q explain mails"),
         ("refunds", "dead-letters", 10, &["partner answered 502"], "qwer-q dlq list refunds --by-error"),
     ] {
         for found in [&found, of_rest["troubles"].as_array().expect("a list")] {

@@ -3,11 +3,15 @@
 
 use std::process::{Child, Stdio};
 
+use serde_json::{Value, json};
+
 use crate::support::broker::Broker;
 use crate::support::cli::done;
+use crate::support::http::ask;
 use crate::support::{browser, tool};
 
 const TOKEN: &str = "s3cret";
+const JSON: (&str, &str) = ("content-type", "application/json");
 
 /// A client that consumes until it is dropped.
 struct Consumer(Child);
@@ -66,7 +70,45 @@ fn a_broker_without_queues_says_how_to_begin() {
     let broker = Broker::start(&[]);
     let (status, page) = broker.get("/");
     assert_eq!(status, 200);
-    for command in ["qwer-q schema register -q orders", "qwer-q publish -q orders", "qwer-q consume -q orders"] {
+    for command in ["qwer-q contract register -q orders", "qwer-q publish -q orders", "qwer-q consume -q orders"] {
         assert!(page.contains(command), "{command} in {page}");
     }
+}
+
+#[test]
+fn each_message_is_counted_listed_and_found_in_its_state() {
+    let broker = Broker::start(&[]);
+    let send =
+        |method, path: &str, body: Value| ask(broker.http, method, &format!("/api/v1{path}"), &[JSON], body.to_string().as_bytes()).ok();
+    let post = |verb: &str, body| send("POST", &format!("/queues/refunds/{verb}"), body);
+    let hour = 3_600_000;
+    send("PUT", "/queues/refunds", json!({"visibility_timeout_ms": hour, "retry_backoff_first_ms": hour, "retry_backoff_max_ms": hour}));
+    let proto = "syntax = \"proto3\"; message Refund { string customer = 1; }";
+    send("POST", "/schemas/refunds", json!({"files": {"refund.proto": proto}, "message_type": "Refund"}));
+    let all = [("dead", "ada"), ("retrying", "ben"), ("in-flight", "chen"), ("waiting", "dara"), ("delayed", "emil")];
+    for (state, customer) in all {
+        let delay_ms = if state == "delayed" { hour } else { 0 };
+        post("messages", json!({"body": {"customer": format!("{customer}@shop")}, "delay_ms": delay_ms}));
+    }
+    let held = post("fetch", json!({"group": "payouts", "max": 3}));
+    post("reject", json!({"lease_ids": [held["messages"][0]["lease_id"]], "reason": "closed account"}));
+    post("nack", json!({"lease_ids": [held["messages"][1]["lease_id"]], "reason": "partner is down"}));
+
+    let shown = |rest: &str| {
+        let (status, page) = broker.get(&format!("/queues/refunds{rest}"));
+        assert!(status == 200 && page.matches("</span> <b>1</b></a>").count() == all.len(), "{rest}: {page}");
+        let is_shown = |customer: &&str| page.contains(&format!("{customer}@shop&#34;}}</span>"));
+        all.map(|(_, customer)| customer).into_iter().filter(is_shown).collect::<Vec<_>>()
+    };
+    for (state, customer) in all {
+        assert_eq!(shown(&format!("?state={state}")), [customer]);
+        assert_eq!(shown(&format!("?q={customer}%40")), [customer]);
+        assert_eq!(shown(&format!("?q=customer+%3D%3D+'{customer}%40shop'")), [customer]);
+    }
+    assert_eq!(shown("?q=%40SHOP").len(), all.len());
+    assert_eq!([shown("?q=partner"), shown("?q=closed"), shown("?q=nobody")], [vec!["ben"], vec!["ada"], vec![]]);
+    // The addresses of earlier releases.
+    assert_eq!([shown("/messages"), shown("/delayed"), shown("/dead-letters")], [vec!["ben", "chen", "dara"], vec!["emil"], vec!["ada"]]);
+    assert_eq!([shown("/messages?text=chen%40"), shown("/messages?from=3")], [["chen"], ["dara"]]);
+    assert!(broker.get("/queues/refunds?about=seq&which=1").1.contains("Why does it not move?"));
 }

@@ -420,7 +420,7 @@ fn a_page_offers_what_its_visitor_may_do() {
         ("/", "href=\"/new\""),
         ("/queues/orders", "href=\"/queues/orders/publish\""),
         ("/queues/orders", "href=\"/queues/orders/options\""),
-        ("/queues/orders", "/api/v1/queues/orders/pause"),
+        ("/queues/orders/consumers", "/api/v1/queues/orders/pause"),
         ("/queues/orders/contract", "id=\"candidate\""),
         ("/queues/orders/schedules", "Create schedule"),
     ] {

@@ -13,7 +13,7 @@
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { agreed, agreedRate, confirmed, withRate } from "./confirm.js";
-import { done, refresh, say } from "./page.js";
+import { done, refresh, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
 import * as units from "./units.js";
 
@@ -74,7 +74,7 @@ async function act(form, submitter) {
       buttons.forEach((button) => (button.disabled = true));
       return await done(await redrive(data.path, [JSON.parse(data.body)], rate), withRate(command, rate));
     }
-    if (data.question && !(await agreed(data.question, data.yes, command))) return;
+    if (data.question && !(await agreed(data.question, data.yes, command, submitter?.classList.contains("danger")))) return;
     const counts = data.preview ? await send("GET", data.preview) : null;
     if (data.confirm && !(await confirmed(data.confirm, sentence(data.confirmText ?? "", counts), command))) return;
     const body = { ...JSON.parse(data.body ?? "{}"), ...collected(form) };
@@ -88,7 +88,7 @@ async function act(form, submitter) {
   } catch (problem) {
     if (output?.isConnected) {
       output.dataset.kind = "bad";
-      output.textContent = problem.message;
+      write(output, problem.message);
     } else {
       say(problem.message, "bad");
     }

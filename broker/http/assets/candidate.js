@@ -3,7 +3,7 @@
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { confirmed } from "./confirm.js";
-import { done } from "./page.js";
+import { done, write } from "./page.js";
 
 export function startCandidates() {
   document.addEventListener("submit", (event) => {
@@ -54,7 +54,7 @@ function show(output, verdict, sentence) {
   const what = verdict.existed ? `version ${verdict.version}, which is known` : `version ${verdict.version}, a new one`;
   const allowed = `It keeps the rule ${verdict.compatibility}. It would be ${what}.`;
   const head = document.createElement("p");
-  head.textContent = sentence ?? (verdict.allowed ? allowed : `A registration would be refused: it breaks the rule ${verdict.compatibility}.`);
+  write(head, sentence ?? (verdict.allowed ? allowed : `A registration would be refused: it breaks the rule ${verdict.compatibility}.`));
   const list = document.createElement("ul");
   for (const finding of [...(verdict.breaks ?? []), ...(verdict.warnings ?? [])]) list.append(item(finding));
   output.replaceChildren(head, list);
@@ -64,6 +64,6 @@ function item(finding) {
   const line = document.createElement("li");
   const where = [finding.new_place || finding.old_place, finding.path].filter(Boolean).join(" ");
   const change = [finding.before, finding.after].filter(Boolean).join(" → ");
-  line.textContent = `${finding.rule}: ${[where, change, finding.what, finding.instead].filter(Boolean).join(" · ")}`;
+  write(line, `${finding.rule}: ${[where, change, finding.what, finding.instead].filter(Boolean).join(" · ")}`);
   return line;
 }

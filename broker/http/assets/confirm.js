@@ -9,12 +9,12 @@ export async function confirmed(name, text, command) {
   const check = (typed) => {
     if (typed !== name) throw new Error(typed === "" ? `Type ${name} first.` : `That is not ${name}.`);
   };
-  return (await asked({ text, action: "Do it", command: () => command, label: "Type ", name, check })) !== null;
+  return (await asked({ text, action: "Do it", command: () => command, label: "Type ", name, check, isDestructive: true })) !== null;
 }
 
 /** Whether the visitor means it; `action` says on the button what happens then. */
-export async function agreed(text, action, command) {
-  return (await asked({ text, action, command: () => command })) !== null;
+export async function agreed(text, action, command, isDestructive) {
+  return (await asked({ text, action, command: () => command, isDestructive })) !== null;
 }
 
 /** The rate that the visitor wants, such as `10/s`. Empty: all at once. Null: the visitor does not mean it. */
@@ -28,7 +28,7 @@ export function withRate(command, rate) {
 }
 
 /** What the visitor has typed, or null after Cancel. `check` throws what is wrong with it. */
-function asked({ text, action, command, label = "", name = "", check = () => {} }) {
+function asked({ text, action, command, label = "", name = "", check = () => {}, isDestructive = false }) {
   const dialog = document.getElementById("confirm");
   // A button that was pressed twice asks once.
   if (dialog.open) return null;
@@ -38,6 +38,7 @@ function asked({ text, action, command, label = "", name = "", check = () => {} 
   dialog.querySelector("[data-name]").textContent = name;
   dialog.querySelector("[data-typed]").hidden = label === "";
   go.textContent = action;
+  go.className = isDestructive ? "danger" : "main";
   input.value = "";
   changed();
   const stop = new AbortController();

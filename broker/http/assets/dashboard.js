@@ -38,7 +38,18 @@ document.addEventListener("click", async (event) => {
   }
 });
 
+/** A menu closes at a click elsewhere, and at Escape. One whose values change what a redrive does stays open. */
+function closeMenus(except) {
+  const isFilled = (input) => (input.type === "checkbox" ? input.checked : input.value !== "");
+  for (const menu of document.querySelectorAll(".menu[open]")) {
+    if (!menu.contains(except) && ![...menu.querySelectorAll("[name=to], [name=all_groups]")].some(isFilled)) menu.open = false;
+  }
+}
+
+document.addEventListener("click", ({ target }) => target.closest("dialog") || closeMenus(target));
+
 document.addEventListener("keydown", (event) => {
+  if (event.key === "Escape" && !event.target.closest("dialog")) closeMenus(null);
   const box = document.getElementById("find");
   if (event.key !== "/" || event.ctrlKey || event.metaKey || !box || event.target.closest("input, select, textarea, dialog")) return;
   event.preventDefault();

@@ -3,7 +3,7 @@
 import { send } from "./api.js";
 import { withBody } from "./command.js";
 import { agreedRate, confirmed, withRate } from "./confirm.js";
-import { done, fetched, say } from "./page.js";
+import { done, fetched, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
 
 export function startDeadLetters() {
@@ -18,7 +18,7 @@ const page = () => document.getElementById("letters");
 const boxes = () => [...page().querySelectorAll("input[name=letter]")];
 const picks = () => boxes().filter((box) => box.checked);
 
-/** How many are picked decides what the buttons say and whether they can be pressed. */
+/** How many are picked decides what the buttons say and which of them are shown. */
 function picked(event) {
   if (!page()) return;
   if (event?.target?.name === "form") written(event.target);
@@ -27,9 +27,10 @@ function picked(event) {
   const all = document.getElementById("pick-all");
   if (all) all.checked = count > 0 && count === boxes().length;
   for (const button of page().querySelectorAll("[data-some]")) {
-    button.disabled = count === 0;
-    button.textContent = `${button.dataset.some} ${count === 0 ? "selected" : `${count} selected`}`;
+    button.hidden = count === 0;
+    button.textContent = `${button.dataset.some} ${count} selected`;
   }
+  for (const button of page().querySelectorAll("[data-scope=all]")) button.hidden = count > 0;
 }
 
 /** A payload that its contract cannot read may be written anew as JSON. */
@@ -76,7 +77,7 @@ async function clicked(event) {
     const text = path ? `${path}: ${problem.message}` : problem.message;
     if (output) {
       output.dataset.kind = "bad";
-      output.textContent = text;
+      write(output, text);
       if (scope === "edited") entry.querySelector("textarea").focus();
     } else {
       say(text, "bad");

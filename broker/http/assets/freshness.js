@@ -54,9 +54,9 @@ async function renew() {
   show();
 }
 
-/** The visitor types in it, has selected text, or is about to press a button, which must not become that of another message. */
+/** The visitor types in it, has opened a row or a menu, has selected text, or is about to press a button, which must not become that of another message. */
 function isInUse(part) {
-  if (part.querySelector(":focus-visible, select:focus") || (!getSelection().isCollapsed && part.contains(getSelection().anchorNode))) return true;
+  if (part.querySelector(":focus-visible, select:focus, details[open]") || (!getSelection().isCollapsed && part.contains(getSelection().anchorNode))) return true;
   const isAimedAt = document.getElementById("confirm").open || (part.matches(":hover") && Date.now() - pointedAt < POINTING_MS);
   return isAimedAt && part.querySelector("form") !== null;
 }

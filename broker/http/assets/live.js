@@ -70,8 +70,7 @@ class Live {
   }
 
   #queue(element, queue) {
-    const troubles = element.querySelector("[data-troubles]");
-    if (troubles) showTroubles(element, troubles, queue);
+    if (element.matches(".marked tr")) showTroubles(element, queue);
     if (element.hasAttribute("data-all-troubles")) return showAllTroubles(element, queue.troubles);
     fill(element, (name) => {
       if (name in queue.rates) return rate(queue.rates[name]);
@@ -99,9 +98,11 @@ function fill(root, textOf) {
 }
 
 /** What is wrong with a row's queue, in one line as queue_table.html prints it: its height stays, whatever goes wrong. */
-function showTroubles(row, place, { troubles: [worst, ...others], responders }) {
+function showTroubles(row, { troubles: [worst, ...others], responders }) {
   if (worst) row.dataset.trouble = worst.severity;
   else delete row.dataset.trouble;
+  const place = row.querySelector("[data-troubles]");
+  if (!place) return;
   const rest = others.map(({ text }) => text).join(", ");
   const calm = responders > 0 ? `served by ${count(responders)}` : "none";
   const shown = `${worst?.text ?? calm} | ${rest}`;

@@ -3,6 +3,8 @@
 //
 // It knows nothing of queues or of the API; publish.js does.
 
+import { write } from "./page.js";
+
 const RANGES = {
   int32: [-(2n ** 31n), 2n ** 31n - 1n],
   uint32: [0n, 2n ** 32n - 1n],
@@ -335,7 +337,7 @@ function mark(element, message) {
   const error = document.createElement("p");
   error.className = "field-error";
   error.id = `field-error-${++errors}`;
-  error.textContent = message;
+  write(error, message);
   control.closest("li, [data-field]").append(error);
   control.setAttribute("aria-invalid", "true");
   control.setAttribute("aria-describedby", error.id);

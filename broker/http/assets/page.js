@@ -3,6 +3,12 @@
 import { showCommand } from "./command.js";
 import { localize } from "./times.js";
 
+/** Puts a sentence of the broker into an element. What stands between backticks becomes code, as in dashboard/prose.rs. */
+export function write(element, text) {
+  const code = (name) => Object.assign(document.createElement("code"), { textContent: name });
+  element.replaceChildren(...text.split(/`([^`]*)`/).map((part, at) => (at % 2 === 0 ? part : code(part))));
+}
+
 /**
  * Says something at the top of the window, where screen readers hear it too. `command` is the command line of what was done. With `stop`
  * the notice's button ends what is going on.
@@ -11,7 +17,7 @@ export function say(text, kind = "good", { command = "", stop } = {}) {
   const notice = document.getElementById("notice").content.firstElementChild.cloneNode(true);
   notice.dataset.kind = kind;
   const [words, button] = notice.children;
-  words.textContent = text;
+  write(words, text);
   if (stop) button.textContent = "Stop";
   button.addEventListener("click", stop ?? (() => notice.remove()));
   showCommand(notice, command);

@@ -3,6 +3,7 @@
 import { send } from "./api.js";
 import { commandOf, flag, showCommand } from "./command.js";
 import { MessageForm } from "./message-form.js";
+import { write } from "./page.js";
 import * as units from "./units.js";
 
 export function startPublishing() {
@@ -166,7 +167,7 @@ class Publishing {
 
   #say(text, kind = "good") {
     this.#output.dataset.kind = kind;
-    this.#output.textContent = text;
+    write(this.#output, text);
   }
 }
 

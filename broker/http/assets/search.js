@@ -1,39 +1,41 @@
 // The search in messages goes on by itself: part by part, until enough are found or it is stopped.
 //
-// Each part is the page that the link to search further leads to (dashboard/search.rs); its messages are put behind those that are there.
+// Each part is the page that the link to search further leads to (dashboard/search.rs). Its messages are added to the list. A page may
+// have several searches, one for each state.
 
-import { fetched, say } from "./page.js";
+import { fetched, say, write } from "./page.js";
 
 /** Messages that are found before it waits for the visitor. */
-const ENOUGH = 50;
+const ENOUGH = 25;
 
 const whole = new Intl.NumberFormat("en-US");
 
 export function startSearch() {
-  const place = document.getElementById("search");
-  if (!place) return;
-  const further = place.querySelector("[data-further]");
-  further.addEventListener("click", (event) => {
+  document.addEventListener("click", (event) => {
+    const further = event.target.closest("[data-further]");
+    if (!further) return;
     event.preventDefault();
-    goOn(place);
+    goOn(further.closest("[data-list]"));
   });
-  if (count() < ENOUGH) goOn(place);
+  const start = () => document.querySelectorAll("[data-list]").forEach((place) => count(place) < ENOUGH && goOn(place));
+  document.addEventListener("qwerq:refreshed", start);
+  start();
 }
 
-const list = () => document.getElementById("messages");
-const count = () => list().children.length;
+const list = (place, root = document) => root.querySelector(`#${place.dataset.list}-list`);
+const count = (place) => list(place)?.children.length ?? 0;
 
 async function goOn(place) {
   const [further, stop, words] = ["[data-further]", "[data-stop]", "[data-words]"].map((selector) => place.querySelector(selector));
   if (place.dataset.next === "") return;
-  const enough = (Math.floor(count() / ENOUGH) + 1) * ENOUGH;
+  const enough = (Math.floor(count(place) / ENOUGH) + 1) * ENOUGH;
   const stopped = new AbortController();
   stop.addEventListener("click", () => stopped.abort(), { once: true });
   [further.hidden, stop.hidden] = [true, false];
   // A screen reader is told the outcome, not each part.
   words.setAttribute("aria-live", "off");
   try {
-    while (place.dataset.next !== "" && count() < enough) await part(place, stopped.signal);
+    while (place.isConnected && place.dataset.next !== "" && count(place) < enough) await part(place, stopped.signal);
   } catch (error) {
     if (!stopped.signal.aborted) say(`The search was interrupted: ${error.message}`, "bad");
   }
@@ -44,9 +46,13 @@ async function goOn(place) {
 
 async function part(place, signal) {
   const page = await fetched(place.dataset.next, { signal });
-  const found = page?.querySelector("#search");
-  if (!found) throw new Error("the broker does not answer as before");
-  list().append(...page.querySelector("#messages").children);
+  const found = page?.querySelector(`[data-list="${place.dataset.list}"]`);
+  if (!page) throw new Error("the broker does not answer as before");
+  // An action has replaced the page meanwhile.
+  if (!place.isConnected) return;
+  list(place).append(...(list(place, page)?.children ?? []));
+  // A list that had to skip many messages has reached an ordinary page.
+  if (!found) return void (place.dataset.next = page.querySelector("[rel=next]")?.getAttribute("href") ?? "");
   place.dataset.lookedAt = Number(place.dataset.lookedAt) + Number(found.dataset.lookedAt);
   place.dataset.unevaluated = Number(place.dataset.unevaluated) + Number(found.dataset.unevaluated);
   place.dataset.reason ||= found.dataset.reason;
@@ -62,9 +68,9 @@ function tell(place) {
   const progress = place.querySelector("progress");
   [progress.max, progress.value] = [Math.max(total, 1), place.dataset.next === "" ? Math.max(total, 1) : lookedAt];
   const messages = total === 1 ? "message" : "messages";
-  const words = `${whole.format(count())} found, ${whole.format(lookedAt)} of ${whole.format(total)} ${messages} looked at`;
+  const words = `${whole.format(count(place))} found, ${whole.format(lookedAt)} of ${whole.format(total)} ${messages} looked at`;
   place.querySelector("[data-words]").textContent = words;
   const warning = place.querySelector("[data-warning]");
   warning.hidden = place.dataset.unevaluated === "0";
-  warning.textContent = `Not evaluated, so not shown: ${whole.format(place.dataset.unevaluated)}. The first: ${place.dataset.reason}`;
+  write(warning, `Not evaluated, so not shown: ${whole.format(place.dataset.unevaluated)}. The first: ${place.dataset.reason}`);
 }

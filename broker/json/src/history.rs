@@ -34,6 +34,8 @@ pub struct HistoryStep {
     pub acked: u64,
     /// Attempts that failed in it.
     pub failed: u64,
+    /// The mean time that a handler took for the attempts that ended in it. Null: none ended.
+    pub handler_ms: Option<u64>,
 }
 
 /// An event that may explain a curve.
@@ -53,13 +55,14 @@ pub struct HistoryMark {
 
 impl From<wire::HistoryResponse> for History {
     fn from(history: wire::HistoryResponse) -> History {
-        let step = |wire::HistoryStep { at_ms, backlog, oldest_wait_ms, published, acked, failed }| HistoryStep {
+        let step = |wire::HistoryStep { at_ms, backlog, oldest_wait_ms, published, acked, failed, handler_ms }| HistoryStep {
             at: format_ms(at_ms),
             backlog,
             oldest_wait_ms,
             published,
             acked,
             failed,
+            handler_ms,
         };
         let mark =
             |wire::HistoryMark { at_ms, kind, queue, text }| HistoryMark { at: format_ms(at_ms), kind, queue: non_empty(queue), text };

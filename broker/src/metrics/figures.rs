@@ -140,6 +140,8 @@ pub struct QueueStats {
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
     pub settlement_ms: u64,
+    /// The same without the time that they waited in a consumer's prefetch.
+    pub handler_ms: u64,
     /// Messages of a queue that has no group, since nobody has ever consumed it. Delayed messages do not count.
     pub unclaimed: u64,
     /// For how long the oldest message has waited for a group that has consumers; of several groups the longest.
@@ -285,6 +287,8 @@ pub struct GroupFigures {
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
     pub settlement_ms: u64,
+    /// The same without the time that they waited in a consumer's prefetch.
+    pub handler_ms: u64,
     /// How many messages its filters have settled. `None`: it has no filter.
     pub filtered: Option<u64>,
 }

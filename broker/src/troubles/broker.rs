@@ -43,20 +43,25 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
     let voters = || cluster.members.iter().filter(|member| member.voter);
     if cluster.role != Role::Leader || voters().filter(|member| answers(cluster, member)).count() <= voters().count() / 2 {
         let mut report = Report::new("no-majority", "bad");
-        report.text("The cluster ").figure("serves nobody");
-        report.text(format!(": node {} reaches no majority of the nodes. Start the others, and check their network.", cluster.node_id));
+        report.text("The cluster ").figure("serves nobody").end_title(": ");
+        report.text(format!("node {} reaches no majority of the nodes. Start the others, and check their network.", cluster.node_id));
         return vec![report.detail("node", cluster.node_id).remedy(show()).finish()];
     }
     let missing = |member: &Member| {
         let silent_ms = member.last_contact_ms.filter(|ms| member.id != cluster.node_id && *ms >= GRACE_MS)?;
         let mut report = Report::new("node-missing", if member.voter { "bad" } else { "warn" });
         report.text(format!("Node {} at ", member.id)).name(&member.raft_address).text(" has not answered for ").figure(age(silent_ms));
-        report.text(". Start it, or remove it from the cluster.").since(now.saturating_sub(silent_ms));
+        report.end_title(". ").text("Start it, or remove it from the cluster.").since(now.saturating_sub(silent_ms));
         Some(report.detail("node", member.id).remedy(show()).finish())
     };
     let lacks_room = |member: &Member| {
         let mut report = Report::new("node-disk-full", if member.voter { "bad" } else { "warn" });
-        report.text(format!("Node {} at ", member.id)).name(&member.raft_address).text(" cannot catch up: its disk needs ");
+        report
+            .text(format!("Node {} at ", member.id))
+            .name(&member.raft_address)
+            .text(" cannot catch up")
+            .end_title(": ")
+            .text("its disk needs ");
         report.figure(bytes(member.missing_bytes)).text(" more room. Enlarge the disk, or purge messages.");
         report.detail("node", member.id).detail("missing_bytes", member.missing_bytes).remedy(show()).finish()
     };
@@ -65,13 +70,13 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
 
 fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     let (mut report, text) = match (stats.storage_full, stats.storage_nearly_full) {
-        (true, _) => (Report::new("disk-full", "bad"), "The broker refuses all publishes because its storage is full: "),
-        (false, true) => (Report::new("disk-near-full", "warn"), "The broker's storage is nearly full: "),
+        (true, _) => (Report::new("disk-full", "bad"), "The broker refuses all publishes because its storage is full"),
+        (false, true) => (Report::new("disk-near-full", "warn"), "The broker's storage is nearly full"),
         (false, false) => return None,
     };
     let in_store = stats.store_bytes_max.saturating_sub(stats.store_bytes);
     let (free, place) = if in_store < stats.disk_free_bytes { (in_store, "in the store") } else { (stats.disk_free_bytes, "on its disk") };
-    report.text(text).figure(bytes(free)).text(format!(" are free {place}. "));
+    report.text(text).end_title(": ").figure(bytes(free)).text(format!(" are free {place}. "));
     if stats.dead_letters_without_room > 0 {
         let waiting = counted(stats.dead_letters_without_room, "dead letter waits", "dead letters wait");
         report.text("At least ").figure(waiting).text(" for room. ").detail("dead_letters_waiting", stats.dead_letters_without_room);
@@ -94,7 +99,7 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
         Some(left) => report.text("expires in ").figure(age(left)).since(since),
         None => report.text("expired ").figure(age(now - until)).text(" ago").since(until),
     };
-    report.text(". Replace its files; the broker reads them again by itself.").detail("valid_until_ms", until);
+    report.end_title(". ").text("Replace its files; the broker reads them again by itself.").detail("valid_until_ms", until);
     Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn describe_publishers(
     raise: Option<wire::Remedy>,
     now: u64,
 ) {
-    let show = remedy::of_queue("queue-refusals", "Last refusals", &queue.name);
+    let show = remedy::of_queue("queue-refusals", "Show refusals", &queue.name);
     let Some(row) = rows(trouble, queue, refusals, now).max_by_key(|row| row.count) else {
         report.text(" had refusals a moment ago.").remedy(show);
         return;
@@ -71,21 +71,25 @@ pub(crate) fn describe_publishers(
         _ => " has accepted ",
     };
     report.text(verb).figure(counted(row.count, "message", "messages")).text(" from ").client(&row.client);
-    if !row.from.is_empty() {
-        report.text(format!(" at {}", row.from)).detail("from", &row.from);
-    }
-    report.text(format!(" in {}", age(now.saturating_sub(row.first_ms)))).since(row.first_ms);
-    if now.saturating_sub(row.last_ms) >= 60_000 {
-        report.text(format!(", the last one {} ago", age(now - row.last_ms)));
-    }
+    report.text(format!(" in {}", age(now.saturating_sub(row.first_ms)))).since(row.first_ms).end_title(": ");
     report.detail("code", &row.code).detail("outcome", &row.outcome).detail("count", row.count).detail("last_ms", row.last_ms);
-    match trouble {
-        Trouble::UnregisteredContract(_) => {
-            report.text(": its contract is not registered, so consumers may misread them. Register it, or generate the client again.")
+    if let Trouble::UnregisteredContract(_) = trouble {
+        report.text("its contract is not registered, so consumers may misread them. Register it, or generate the client again.");
+    } else {
+        if !row.message.contains(&row.field) {
+            report.text("in the field ").name(&row.field).text(", ");
         }
-        _ if row.field.is_empty() => report.text(": ").quote(&row.message).text("."),
-        _ => report.text(", because of the field ").name(&row.field).detail("field", &row.field).text(": ").quote(&row.message).text("."),
-    };
+        report.error(&row.message).text(".");
+        if !row.field.is_empty() {
+            report.detail("field", &row.field);
+        }
+    }
+    if !row.from.is_empty() {
+        report.text(format!(" The client is at {}.", row.from)).detail("from", &row.from);
+    }
+    if now.saturating_sub(row.last_ms) >= 60_000 {
+        report.text(format!(" The last one came {} ago.", age(now - row.last_ms)));
+    }
     if !row.rule.is_empty() {
         report.detail("rule", &row.rule);
     }
@@ -100,7 +104,7 @@ pub(crate) fn describe_publishers(
     if row.code == ErrorCode::QueueNotFound.name() {
         report.remedy(remedy::of_queue("queue-create", "Create the queue", &queue.name));
     } else if queue.schema_version != 0 && row.code != ErrorCode::QueueFull.name() {
-        report.remedy(remedy::of_queue("schema-get", "Its contract", &queue.name));
+        report.remedy(remedy::of_queue("schema-get", "Show the contract", &queue.name));
     }
 }
 

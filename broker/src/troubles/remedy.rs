@@ -62,19 +62,19 @@ pub(crate) fn of_queue(action: &str, label: &str, queue: &str) -> wire::Remedy {
 }
 
 pub(crate) fn peek(queue: &str) -> wire::Remedy {
-    of_queue("peek", "Look inside", queue)
+    of_queue("peek", "Show messages", queue)
 }
 
 pub(crate) fn explain(queue: &str, group: &str) -> wire::Remedy {
-    Line::of_queue("explain", "Why", queue).with("-g", "group", group).0
+    Line::of_queue("explain", "Explain", queue).with("-g", "group", group).0
 }
 
 /// `verb` is `show`, `retry`, `reject` or `drop`.
 pub(crate) fn message(verb: &str, queue: &str, group: &str, seq: Seq) -> wire::Remedy {
     let label = match verb {
-        "retry" => "Try it now",
-        "reject" => "Make it a dead letter",
-        "drop" => "Skip this message",
+        "retry" => "Retry now",
+        "reject" => "Reject message",
+        "drop" => "Drop message",
         _ => "Show the message",
     };
     Line::of_queue(&format!("message-{verb}"), label, queue).with("-g", "group", group).with("--seq", "seq", seq).0
@@ -82,12 +82,12 @@ pub(crate) fn message(verb: &str, queue: &str, group: &str, seq: Seq) -> wire::R
 
 /// `state` is `in-flight` or `retrying`.
 pub(crate) fn messages(state: &str, queue: &str, group: &str) -> wire::Remedy {
-    let label = if state == "retrying" { "Retrying messages" } else { "Messages in flight" };
+    let label = if state == "retrying" { "Show retrying messages" } else { "Show messages in flight" };
     Line::of_queue("message-list", label, queue).with("-g", "group", group).with("--state", "state", state).0
 }
 
 pub(crate) fn dead_letters_by_error(queue: &str) -> wire::Remedy {
-    Line::of_queue("dlq-list", "Dead letters by error", queue).flag("--by-error").0
+    Line::of_queue("dlq-list", "Show dead letters", queue).flag("--by-error").0
 }
 
 pub(crate) fn redrive(queue: &str) -> wire::Remedy {
@@ -96,7 +96,7 @@ pub(crate) fn redrive(queue: &str) -> wire::Remedy {
 
 /// Shows what the deletion of a group would remove.
 pub(crate) fn delete_group(queue: &str, group: &str) -> wire::Remedy {
-    Line::of_group("group-delete", "Remove the group", queue, group).flag("--dry-run").0
+    Line::of_group("group-delete", "Delete the group", queue, group).flag("--dry-run").0
 }
 
 pub(crate) fn keep_unmatched(queue: &str) -> wire::Remedy {

@@ -1,4 +1,4 @@
-//! [`Report`] writes one trouble for people and programs: sentences with marked parts, details, and remedies.
+//! [`Report`] writes one trouble for people and programs: a short title and its cause as sentences with marked parts, details, and remedies.
 
 use qwerq_proto::{excerpt, wire};
 
@@ -68,9 +68,19 @@ impl Report {
         if address.is_empty() { self } else { self.text(" at ").name(address).detail("address", address) }
     }
 
-    /// Quotes an error, in the sentence and in the details.
+    /// Quotes the error of a client, in the sentence and in the details.
     pub(crate) fn quote(&mut self, error: &str) -> &mut Report {
-        self.text(format!("\"{}\"", excerpt(error))).detail("error", error)
+        self.phrase(&format!("\"{}\"", excerpt(error)), "quote").detail("error", error)
+    }
+
+    /// Adds an error of the broker to the sentence and to the details.
+    pub(crate) fn error(&mut self, error: &str) -> &mut Report {
+        self.text(&*excerpt(error)).detail("error", error)
+    }
+
+    /// Ends the title with `punctuation`. What follows is the cause, which the dashboard shows on a line of its own.
+    pub(crate) fn end_title(&mut self, punctuation: &str) -> &mut Report {
+        self.phrase(punctuation, "title-end")
     }
 
     pub(crate) fn figure(&mut self, figure: impl AsRef<str>) -> &mut Report {

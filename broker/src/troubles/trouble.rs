@@ -7,8 +7,8 @@ use qwerq_core::dispatch::{Symptom, SymptomKind};
 
 use crate::quantity::{age, count, counted};
 
-/// From this wait on, a group that is late is `bad` instead of a warning.
-const FAR_BEHIND_MS: u64 = 10 * 60_000;
+/// From this wait on, the backlog of a group is `bad` instead of a warning.
+const LONG_WAIT_MS: u64 = 10 * 60_000;
 
 /// Troubles of this level and above are `bad`.
 const BAD_LEVEL: u8 = 10;
@@ -100,9 +100,9 @@ impl Trouble {
                 SymptomKind::NoConsumer { waiting } => format!("no consumer, {} waiting", count(waiting)),
                 SymptomKind::Hanging { .. } => format!("handler hangs for {}", age(age_ms)),
                 SymptomKind::BlockedKeys { keys, .. } => counted(keys, "key stuck", "keys stuck"),
-                SymptomKind::Failing { .. } => format!("failing for {}", age(age_ms)),
-                SymptomKind::Late => format!("{} behind", age(age_ms)),
-                SymptomKind::AtLimit => format!("at its limit, {} behind", age(age_ms)),
+                SymptomKind::Failing { .. } => format!("retrying for {}", age(age_ms)),
+                SymptomKind::Late => format!("backlog of {}", age(age_ms)),
+                SymptomKind::AtLimit => format!("at its limit, backlog of {}", age(age_ms)),
             },
             Trouble::NoResponder => "no responder".to_owned(),
             Trouble::Paused(None) => "paused".to_owned(),
@@ -123,13 +123,13 @@ impl Trouble {
                 SymptomKind::BlockedKeys { keys, .. } => (15, keys),
                 SymptomKind::Hanging { .. } => (14, age_ms),
                 SymptomKind::NoConsumer { waiting } => (13, waiting),
-                SymptomKind::Late if age_ms >= FAR_BEHIND_MS => (11, age_ms),
+                SymptomKind::Late if age_ms >= LONG_WAIT_MS => (11, age_ms),
                 SymptomKind::Late | SymptomKind::AtLimit => (7, age_ms),
                 SymptomKind::Failing { .. } => (6, age_ms),
             },
             Trouble::NoResponder => (12, 0),
             Trouble::NearFull(percent) if percent >= 100 => (BAD_LEVEL, percent),
-            Trouble::ClockSetBack(ms) if ms >= FAR_BEHIND_MS => (BAD_LEVEL, ms),
+            Trouble::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Trouble::Paused(_) => (8, 0),
             Trouble::NearFull(percent) => (5, percent),

@@ -89,6 +89,12 @@ async function confirm(page, name) {
 
 const notice = (page, text) => page.locator("#notices").getByText(text).waitFor();
 
+/** Types into the search box of a queue. */
+async function search(page, text) {
+  await page.getByLabel("Search messages").fill(text);
+  await leads(page, () => page.keyboard.press("Enter"));
+}
+
 before(async () => {
   await typed("orders");
   const order = (number) => ({
@@ -132,8 +138,7 @@ const PAGES = {
   new: "/new",
   queue: "/queues/orders",
   explained: `/queues/orders?about=key&which=${encodeURIComponent(IMAGE)}`,
-  messages: "/queues/orders/messages?from=12",
-  hostile: "/queues/orders/messages?from=58",
+  messages: "/queues/orders/messages?from=58",
   bytes: "/queues/bytes/messages",
   delayed: "/queues/bytes/delayed",
   publish: "/queues/orders/publish",
@@ -146,11 +151,11 @@ const PAGES = {
   "no-contract": "/queues/bytes/contract",
   diff: "/queues/orders/contract/diff?from=1&to=1",
   options: "/queues/orders/options",
-  limited: "/queues/tenants",
+  limited: "/queues/tenants/consumers",
   lanes: "/queues/tenants/lanes?group=sender",
   "group-options": "/queues/tenants/group-options?group=sender",
-  stream: "/queues/events",
-  "stream-messages": "/queues/events/messages",
+  stream: "/queues/events/consumers",
+  "stream-messages": "/queues/events",
   "dlq-messages": "/queues/orders.dlq/messages",
   "not-here": "/queues/nothing",
   login: "/login",
@@ -173,7 +178,7 @@ test("every page is accessible and fits, wide and light, and narrow and dark", a
   for (const [name, path] of Object.entries(PAGES)) {
     await page.goto(path);
     // A few of a kind are enough.
-    await page.evaluate(() => [...document.querySelectorAll("main details")].slice(0, 3).forEach((details) => (details.open = true)));
+    await page.evaluate(() => [...document.querySelectorAll("main details:not(.menu)")].slice(0, 3).forEach((details) => (details.open = true)));
     for (const [width, scheme, rules] of [[1280, "light"], [360, "dark", RULES_OF_LOOKS]]) {
       await restyle(page, width, scheme);
       assert.deepEqual(await axeViolations(page, rules), [], `${name}, ${scheme}`);
@@ -217,7 +222,7 @@ test("pages can be read without scripts", async (t) => {
   const { page } = await visit(t, "/", { javaScriptEnabled: false });
   await leads(page, () => page.getByRole("link", { name: "orders", exact: true }).click());
   assert.match(await page.locator("main").innerText(), /billing/);
-  await leads(page, () => page.getByRole("link", { name: "Messages", exact: true }).click());
+  await leads(page, () => page.getByRole("link", { name: /^Waiting/ }).click());
   assert.match(await page.locator("main").innerText(), /A-5/);
 });
 
@@ -266,7 +271,7 @@ test("numbers are live, and nothing moves with them", async (t) => {
     });
     await page.locator('[data-queue="attended"] .trend').waitFor();
     assert.deepEqual(await shifted(page), []);
-    await page.goto("/queues/attended");
+    await page.goto("/queues/attended/consumers");
     await watchShifts(page);
     const floor = () => document.querySelector("[data-group=workers] [data-live=ack_floor]").textContent;
     const before = await page.evaluate(floor);
@@ -387,30 +392,26 @@ test("a queue without a contract takes text", async (t) => {
 
 test("messages are found by position, key and text, and shown by their contract", async (t) => {
   const { page } = await visit(t, "/queues/orders/messages");
-  assert.equal(await page.locator(".entry").count(), 50);
+  assert.equal(await page.locator(".entry").count(), 25);
   await leads(page, () => page.getByRole("link", { name: "Later" }).click());
+  assert.equal(await page.locator(".entry .seq").first().innerText(), "25");
+  await search(page, "from:57");
   const hostile = page.locator("#message-60");
   await hostile.locator("summary").click();
   const text = await hostile.innerText();
   for (const part of [SCRIPT, IMAGE, "</pre></textarea>", "shop.v1.Order, version 1"]) assert.ok(text.includes(part), `${part} in ${text}`);
-  await page.getByLabel("From position").fill("57");
-  await leads(page, () => page.getByRole("button", { name: "Show" }).click());
-  assert.equal(await page.locator(".entry").first().getAttribute("class"), "entry");
   assert.ok((await page.locator(".entry").first().innerText()).includes("A-57"));
-  await page.getByLabel("Ordering key").fill("customer-3");
-  await leads(page, () => page.getByRole("button", { name: "Search" }).click());
+  await search(page, "key:customer-3");
   await page.getByText(/^9 found, (\d+) of \1 messages looked at$/).waitFor();
   const found = await page.locator(".entry .seq").allInnerTexts();
   assert.deepEqual(found, ["59", "52", "45", "38", "31", "24", "17", "10", "3"], "the newest come first");
-  await page.getByLabel("Ordering key").fill("");
   // As the page shows it; the payload itself is protobuf.
-  await page.getByLabel("Text in payload, headers or id").fill('"id": "a-57"');
-  await leads(page, () => page.getByRole("button", { name: "Search" }).click());
+  await search(page, '"id": "a-57"');
   await page.getByText(/^1 found, /).waitFor();
   assert.ok((await page.locator(".entry").innerText()).includes("A-57"));
   await page.goto("/queues/bytes/messages");
-  await page.locator("details").first().locator("summary").click();
-  assert.match(await page.locator("details pre").first().innerText(), /00 ff 10 a0 b0 c0/);
+  await page.locator(".entry").first().locator("summary").click();
+  assert.match(await page.locator(".entry pre").first().innerText(), /00 ff 10 a0 b0 c0/);
 });
 
 test("a search goes back to the oldest message, and can be stopped and continued", async (t) => {
@@ -418,11 +419,10 @@ test("a search goes back to the oldest message, and can be stopped and continued
   const batch = (start) => Array.from({ length: 4_000 }, (_, number) => ({ body: { n: start + number, kind: start + number < 3 ? "first" : "later" } }));
   for (let start = 0; start < 16_000; start += 4_000) await publish("long", batch(start));
   const { page } = await visit(t, "/queues/long/messages");
-  await page.getByLabel("Text in payload, headers or id").fill("first");
-  await leads(page, () => page.getByRole("button", { name: "Search" }).click());
+  await search(page, "first");
   await page.getByText("3 found, 16,000 of 16,000 messages looked at").waitFor();
   assert.deepEqual(await page.locator(".entry .seq").allInnerTexts(), ["2", "1", "0"]);
-  assert.equal(await page.getByRole("link", { name: "Search further back" }).isVisible(), false);
+  assert.equal(await page.getByRole("link", { name: "Search further" }).isVisible(), false);
   // What it asks for next does not come until the test lets it.
   let pass;
   const passed = new Promise((resolve) => (pass = resolve));
@@ -432,7 +432,7 @@ test("a search goes back to the oldest message, and can be stopped and continued
   });
   await page.reload();
   await page.getByRole("button", { name: "Stop" }).click();
-  const further = page.getByRole("link", { name: "Search further back" });
+  const further = page.getByRole("link", { name: "Search further" });
   await further.waitFor();
   assert.match(await page.locator("[data-words]").innerText(), /^0 found, 5,000 of 16,000 /);
   pass();
@@ -441,7 +441,7 @@ test("a search goes back to the oldest message, and can be stopped and continued
 });
 
 test("Live stands only over current data, and otherwise how old it is", async (t) => {
-  const { page } = await visit(t, "/queues/attended", { refusals: [503] });
+  const { page } = await visit(t, "/queues/attended/consumers", { refusals: [503] });
   const state = (wanted) => page.waitForFunction((wanted) => document.getElementById("live").dataset.state === wanted, wanted);
   await state("live");
   // A group that is new is there without a reload.
@@ -491,12 +491,12 @@ test("a queue that can be called says whether somebody answers, and one that ref
     assert.equal(response.status, 422);
   }
   await publish("unheard", { payload_text: "x" });
-  const { page } = await visit(t, "/");
+  const { page } = await visit(t, "/?q=n");
   const troubles = (queue) => page.locator(`tr[data-queue="${queue}"] [data-troubles]`).innerText();
   assert.equal(await troubles("pricing.quote"), "no responder");
   assert.equal(await troubles("refusing"), "2 refused in 10 min");
   assert.equal(await troubles("unheard"), "never consumed, 1 waiting");
-  await page.goto("/queues/pricing.quote");
+  await page.goto("/queues/pricing.quote/consumers");
   assert.match(await page.locator("#explained").innerText(), /Nobody answers calls/);
 });
 
@@ -508,7 +508,7 @@ test("a payload that breaks its contract is shown with the field", async (t) => 
   assert.ok(answer.dead_lettered);
   const { page } = await visit(t, "/queues/broken/dead-letters");
   await page.locator("summary .seq").click();
-  const shown = await page.locator(".violation").innerText();
+  const shown = await page.locator(".entry .error").innerText();
   assert.match(shown, /^lines\[0\]/);
   assert.ok(shown.includes("version 1"), shown);
   await page.getByLabel("Written as").selectOption("json");
@@ -697,13 +697,13 @@ test("a group of a stream is moved and removed", async (t) => {
   await api("PUT", "/queues/log", { mode: "stream" });
   await publish("log", Array.from({ length: 9 }, () => ({ payload_text: "x" })));
   await api("PUT", "/queues/log/groups/readers", {});
-  const { page } = await visit(t, "/queues/log");
+  const { page } = await visit(t, "/queues/log/consumers");
   await page.getByLabel(/^to: beginning/).fill("offset=7");
   await page.getByRole("button", { name: "Move", exact: true }).click();
   await notice(page, "The group was moved. Unsettled messages that it skips: 7.");
   // A tick from before the move may still be on its way; the next one is from after it.
   await page.waitForFunction(() => document.querySelector("[data-group=readers] [data-live=ack_floor]").textContent === "7");
-  await page.getByRole("button", { name: "Remove the group readers" }).click();
+  await page.getByRole("button", { name: "Delete the group readers" }).click();
   await page.getByText("Messages that it has not settled: 2.").waitFor();
   await confirm(page, "readers");
   await notice(page, "The group is gone.");
@@ -715,7 +715,7 @@ test("a queue, a group and a lane are paused and resumed, and a group is limited
   const lane = `a\r\n${IMAGE}`;
   await publish("held", { payload_text: "x", lane });
   await api("PUT", "/queues/held/groups/crm", {});
-  const { page } = await visit(t, "/queues/held");
+  const { page } = await visit(t, "/queues/held/consumers");
   const press = (name) => page.getByRole("button", { name }).click();
   const offers = (name) => page.getByRole("button", { name }).waitFor();
   await page.getByLabel("Length of the pause of the group crm").fill("1h");
@@ -736,7 +736,7 @@ test("a queue, a group and a lane are paused and resumed, and a group is limited
   await offers(/^Pause the lane/);
 
   for (const [value, own] of [["5", ["max_in_flight"]], ["inherit", []]]) {
-    await page.goto("/queues/held");
+    await page.goto("/queues/held/consumers");
     await leads(page, () => page.getByRole("link", { name: "Edit the limits of the group crm" }).click());
     await page.locator("[name=max_in_flight]").fill(value);
     await press("Save changes");
@@ -751,15 +751,17 @@ test("a message that fails is retried, rejected and dropped, and its error and k
   const { messages } = await api("POST", "/queues/failing/fetch", { group: "crm", max: 3 });
   await api("POST", "/queues/failing/nack", { lease_ids: messages.map((message) => message.lease_id), reason: SCRIPT });
   const { page } = await visit(t, "/queues/failing");
-  const row = (seq) => page.locator(`#unsettled [data-seq="${seq}"]`);
-  for (const part of [IMAGE, SCRIPT, "retrying"]) assert.ok((await row(0).innerText()).includes(part), part);
+  const row = (seq) => page.locator(`[data-state=retrying] [data-seq="${seq}"]`);
+  for (const part of [IMAGE.slice(0, 24), SCRIPT, "attempt 2"]) assert.ok((await row(0).innerText()).includes(part), part);
   const press = async (seq, name, verb) => {
+    await row(seq).locator("summary").click();
     await row(seq).getByRole("button", { name }).click();
     await page.getByRole("dialog").getByRole("button", { name }).click();
     await notice(page, `qwer-q message ${verb} failing -g crm --seq ${seq}`);
   };
   await press(2, "Retry now", "retry");
   await press(3, "Reject", "reject");
+  await row(0).locator("summary").click();
   await leads(page, () => row(0).getByRole("link").click());
   assert.ok((await page.locator(".timeline").innerText()).includes(`nack: ${SCRIPT}`));
   await page.getByRole("button", { name: "Drop" }).click();
@@ -822,10 +824,7 @@ test("messages and dead letters are filtered in the words of their contract", as
   await api("PUT", "/queues/asked/groups/keeps", {});
   await reject("asked", "fails", 6, "no");
   const { page } = await visit(t, "/queues/asked/messages");
-  const ask = async (expression) => {
-    await page.getByLabel(/^Where, in/).fill(expression);
-    await leads(page, () => page.keyboard.press("Enter"));
-  };
+  const ask = (expression) => search(page, expression);
   await ask("id != '<b>' && total_cent > 3");
   assert.equal(await page.locator("#mistake mark").innerText(), "total_cent");
   assert.match(await page.locator("#mistake p").innerText(), /total_cents/);
@@ -847,17 +846,17 @@ test("messages and dead letters are filtered in the words of their contract", as
   assert.deepEqual((await api("GET", "/queues/asked/dlq")).letters.map((letter) => letter.body.id), ["W-1", "W-2", "W-3"]);
   await api("PUT", "/queues/asked/groups/large", { where: "total_cents > 3" });
   await api("POST", "/queues/asked/fetch", { group: "large", max: 9, wait_ms: 60_000 });
-  await page.goto("/queues/asked");
+  await page.goto("/queues/asked/consumers");
   await page.locator("[data-group=large]").getByText("where total_cents > 3").waitFor();
   await page.locator("[data-group=large]").getByText(/^[1-9] filtered out, 0 not evaluated/).waitFor();
 });
 
 test("what does not move is explained", async (t) => {
-  const { page } = await visit(t, "/queues/orders");
+  const { page } = await visit(t, "/queues/orders/consumers");
   await page.getByLabel("Ask about a").selectOption("key");
   await page.getByLabel("Which", { exact: true }).fill("customer-6");
   await leads(page, () => page.getByRole("button", { name: "Explain" }).click());
-  assert.match(await page.locator("main").innerText(), /key `customer-6`/);
+  assert.match(await page.locator("main").innerText(), /key customer-6/);
   await page.getByLabel("Ask about a").selectOption("id");
   await page.getByLabel("Which", { exact: true }).fill(SCRIPT);
   await leads(page, () => page.getByRole("button", { name: "Explain" }).click());
@@ -882,7 +881,7 @@ test("everything can be reached by keyboard, and where one is can be seen", asyn
   await page.keyboard.press("Tab");
   assert.equal(await page.evaluate(() => document.activeElement.textContent), "Skip to content");
   const reached = new Set();
-  for (let presses = 0; presses < 40; presses++) {
+  for (let presses = 0; presses < 50; presses++) {
     await page.keyboard.press("Tab");
     const { name, outline } = await page.evaluate(() => {
       const element = document.activeElement;

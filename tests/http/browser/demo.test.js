@@ -18,8 +18,8 @@ const trouble = (page, queue) => page.locator(`.troubles > li[data-of="${queue}"
 const notice = (page, text) => page.locator("#notices").getByText(text).waitFor();
 const get = async (path) => (await fetch(`${broker.origin}/api/v1${path}`)).json();
 
-test("the first page names each trouble with its queue, its beginning, its cause and a remedy", async (t) => {
-  const page = await visit(t, "/", { timezoneId: "Asia/Kolkata" });
+test("the first page gives each trouble a title, its beginning, its cause and one button, and shows queues too", async (t) => {
+  const page = await visit(t, "/", { timezoneId: "Asia/Kolkata", width: 1440, height: 900 });
   assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), "6 things need you");
   for (const [queue, causes] of [
     ["payments", ["old-till", "amount_cents"]],
@@ -30,16 +30,19 @@ test("the first page names each trouble with its queue, its beginning, its cause
     ["refunds", ["dead letters"]],
   ]) {
     const row = trouble(page, queue);
-    const sentence = await row.locator(".sentence").innerText();
-    for (const part of [queue, ...causes]) assert.ok(sentence.includes(part), `${part} in ${sentence}`);
-    const since = new Date(await row.locator(".under time").getAttribute("datetime"));
+    const [title, cause] = [await row.locator(".title").innerText(), await row.locator(".cause").innerText()];
+    for (const part of [queue, ...causes]) assert.ok(`${title} ${cause}`.includes(part), `${part} in ${title} ${cause}`);
+    assert.ok(title.length < 100 && cause !== "" && !cause.includes("`"), `${title} | ${cause}`);
+    const since = new Date(await row.locator(".since time").getAttribute("datetime"));
     assert.ok(Date.now() - since > 5 * 60_000, `${queue} is in trouble since ${since}`);
     const inKolkata = new Date(since.getTime() + 330 * 60_000).toISOString().slice(11, 16);
-    assert.ok((await row.locator(".under time").innerText()).endsWith(inKolkata), `${queue} since ${inKolkata}`);
-    assert.equal(await row.locator(".under time").getAttribute("title"), `${since.toISOString().slice(0, 19).replace("T", " ")} UTC`);
-    assert.match(await row.locator(".command code").innerText(), new RegExp(`^qwer-q .*${queue}`));
-    assert.ok((await row.locator(".actions > *").count()) > 0, `${queue} has a button`);
+    assert.ok((await row.locator(".since time").innerText()).endsWith(inKolkata), `${queue} since ${inKolkata}`);
+    assert.equal(await row.locator(".since time").getAttribute("title"), `${since.toISOString().slice(0, 19).replace("T", " ")} UTC`);
+    assert.match(await row.locator(".command pre").textContent(), new RegExp(`^qwer-q .*${queue}`));
+    assert.equal(await row.locator(".remedies > :is(a, button):not(.danger)").count(), 1, `${queue} has one button`);
   }
+  const sixth = await page.locator("tbody tr").nth(5).boundingBox();
+  assert.ok(sixth.y + sixth.height < 900, `the sixth queue ends at ${sixth.y + sixth.height} px`);
   assert.equal(await page.locator("thead th.num").first().innerText(), "Oldest wait");
   assert.match(await page.locator("[data-queue=mails] .wait").innerText(), /^\d+ min$/);
 });
@@ -53,17 +56,21 @@ test("curves are there without scripts, with their marks", async (t) => {
   await leads(page, () => page.getByRole("link", { name: "15 min" }).click());
   assert.doesNotMatch(await page.locator(".marks").innerText(), /mailer-1/);
   await page.goto("/queues/mails");
-  assert.equal(await page.locator(".chart").count(), 3);
+  assert.equal(await page.locator(".chart").count(), 4);
+  assert.match(await page.locator(".chart").last().locator("figcaption").innerText(), /^Handler time/);
+  const times = (await get("/queues/mails/history")).steps.map((step) => step.handler_ms).filter((ms) => ms !== null);
+  assert.ok(Math.abs(times.toSorted((a, b) => a - b)[times.length >> 1] - 2_000) < 1_000, `the wait in the prefetch does not count: ${times}`);
+  await page.goto("/queues/mails/consumers");
   assert.match(await page.locator("#consumers").innerText(), /mailer-0[^]*\d(\.\d)? s/);
 });
 
 const PAGES = {
   queues: "/",
-  slow: "/queues/mails",
-  queue: "/queues/stock",
-  hanging: "/queues/invoices",
+  consumers: "/queues/mails/consumers",
+  queue: "/queues/stock?state=retrying",
+  searched: "/queues/stock?q=sku-9017",
   refusing: "/queues/payments",
-  "dead-letters": "/queues/refunds/dead-letters",
+  "dead-letters": "/queues/refunds",
   found: "/search?q=sku-9017",
   publish: "/queues/orders/publish",
 };
@@ -87,7 +94,8 @@ for (const [scheme, width] of [["light", 1440], ["dark", 390]]) {
     for (const [name, path] of Object.entries({ ...PAGES, message: `/queues/stock/message?seq=${seq}` })) {
       await page.goto(path);
       await screenshot(page, `demo-${name}-${scheme}-${width}`);
-      await page.evaluate(() => document.querySelector("main details")?.setAttribute("open", ""));
+      await page.evaluate(() => document.querySelector("main .entry details")?.setAttribute("open", ""));
+      assert.doesNotMatch(await page.locator("main").innerText(), /`/, name);
       assert.deepEqual(await axeViolations(page), [], name);
       assert.ok((await sidewaysScroll(page)) <= 0, `${name} scrolls sideways`);
     }
@@ -104,20 +112,37 @@ test("the search box finds a queue, an ordering key and a message id", async (t)
   await search("News");
   assert.deepEqual(await page.locator(".names a").allInnerTexts(), ["newsletter"]);
   await search("sku-9017");
-  await page.locator(".hit").getByText("key `sku-9017` waits in group `warehouse`").waitFor();
+  await page.locator(".hit").getByText("key sku-9017 waits in group warehouse").waitFor();
   const [letter] = (await get("/queues/refunds/dlq")).letters;
   await search(letter.id);
   await leads(page, () => page.getByRole("link", { name: `dead letter ${letter.seq}` }).click());
   await page.locator("details[open]").getByText(letter.id).waitFor();
 });
 
+test("a failed refund is found by its customer and redriven", async (t) => {
+  const page = await visit(t, "/");
+  const letters = async () => (await get("/queues/refunds/dlq?limit=1000")).letters.filter((letter) => letter.body.customer === "fatima");
+  const [oldest, ...others] = await letters();
+  await leads(page, () => page.locator("tbody").getByRole("link", { name: "refunds" }).click());
+  await page.getByLabel("Search messages").fill("Fatima");
+  await leads(page, () => page.keyboard.press("Enter"));
+  const row = page.locator(`[data-state=dead] [data-id="${oldest.id}"]`);
+  assert.ok((await row.locator("summary").innerText()).includes('"customer":"fatima"'));
+  for (const text of await page.locator(".entry summary").allInnerTexts()) assert.match(text, /fatima/);
+  await row.locator("summary").click();
+  await row.getByRole("button", { name: "Redrive as it is" }).click();
+  await notice(page, "Redriven: 1.");
+  assert.deepEqual(await letters(), others);
+});
+
 test("the remedies end the blocked key and the dead letters", async (t) => {
   const page = await visit(t, "/");
   const dialog = page.getByRole("dialog");
-  await trouble(page, "stock").getByRole("button", { name: /^Skip this message/ }).click();
+  await trouble(page, "stock").locator("summary").click();
+  await trouble(page, "stock").locator(".danger", { hasText: "Drop message" }).click();
   await dialog.getByText(/^qwer-q message drop stock -g warehouse --seq \d+$/).waitFor();
   assert.deepEqual(await axeViolations(page), []);
-  await dialog.getByRole("button", { name: "Skip this message" }).click();
+  await dialog.getByRole("button", { name: "Drop message" }).click();
   await notice(page, "is dropped.");
   await trouble(page, "stock").waitFor({ state: "detached" });
   await page.locator("[data-queue=stock] [data-live=backlog]").getByText("0", { exact: true }).waitFor();
@@ -155,6 +180,7 @@ test("the remedies end the blocked key and the dead letters", async (t) => {
   assert.match((await kinds.allInnerTexts()).join("|"), /^[^|]*partner answered 502[^|]*$/);
 
   await page.goto("/");
+  await trouble(page, "refunds").locator("summary").click();
   await trouble(page, "refunds").getByRole("button", { name: /^Redrive/ }).click();
   await dialog.getByRole("button", { name: "Redrive" }).click();
   await notice(page, "qwer-q dlq redrive refunds");

@@ -177,6 +177,8 @@ pub struct GroupStats {
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
     pub settlement_ms: u64,
+    /// The same without the time that they waited in a consumer's prefetch.
+    pub handler_ms: u64,
 }
 
 /// Leases and credit of one shard.
@@ -472,6 +474,7 @@ impl Dispatch {
             blocked_keys: live.blocked_keys(),
             settlements: live.settled.count,
             settlement_ms: live.settled.held_ms,
+            handler_ms: live.settled.worked_ms,
         })
     }
 

@@ -18,6 +18,8 @@ pub(super) struct Action {
     pub(super) question: String,
     /// What the page says afterwards.
     pub(super) done: String,
+    /// It removes something for good, or leads to the form that does.
+    pub(super) is_destructive: bool,
 }
 
 impl Action {
@@ -40,6 +42,7 @@ impl Action {
             question,
             done: format!("Message {seq} {done}."),
             href: String::new(),
+            is_destructive: verb == "drop",
         }
     }
 }

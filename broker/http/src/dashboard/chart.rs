@@ -33,6 +33,8 @@ pub(super) struct History {
     to_ms: u64,
     pub(super) marks: Vec<Mark>,
     pub(super) spans: Vec<Span>,
+    /// The address of the page, up to the parameter `span`.
+    pub(super) page: String,
 }
 
 struct Point {
@@ -42,6 +44,8 @@ struct Point {
     published: f64,
     acked: f64,
     failed: f64,
+    /// Not a number if no attempt has ended.
+    handler_ms: f64,
 }
 
 /// The marks that share a line.
@@ -99,7 +103,7 @@ impl History {
             runs.map(|run| run.rchunks(steps.len().div_ceil(POINTS)).rev().map(|steps| Point::of(steps, *step_ms)).collect()).collect();
         let times = || runs.iter().flatten().map(|point| point.at_ms).chain(marks.iter().map(|mark| mark.at_ms));
         let (from_ms, to_ms) = (times().min().unwrap_or(0), times().max().unwrap_or(0));
-        let mut history = History { runs, from_ms, to_ms, marks: Vec::new(), spans: Vec::new() };
+        let mut history = History { runs, from_ms, to_ms, marks: Vec::new(), spans: Vec::new(), page: "?".to_owned() };
         let text = |mark: &wire::HistoryMark| {
             if names_queues && !mark.queue.is_empty() { format!("{}: {}", mark.queue, mark.text) } else { mark.text.clone() }
         };
@@ -115,6 +119,10 @@ impl History {
         history
     }
 
+    pub(super) fn on_page(self, page: String) -> History {
+        History { page, ..self }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
@@ -127,7 +135,7 @@ impl History {
     pub(super) fn rates(&self) -> Chart {
         let figures: [Figure; 3] =
             [("in", "soft", |point| point.published), ("out", "accent", |point| point.acked), ("failed", "bad", |point| point.failed)];
-        self.chart("Messages a second", &figures, round_up, rate)
+        self.chart("Messages /s", &figures, round_up, rate)
     }
 
     pub(super) fn backlog(&self) -> Chart {
@@ -142,11 +150,19 @@ impl History {
         self.chart("Oldest wait", &[("", "accent", |point| point.oldest_wait_ms)], top, |ms| age(whole(ms)))
     }
 
+    /// `None`: no attempt has ended in this span.
+    pub(super) fn handler_time(&self) -> Option<Chart> {
+        let words = |ms: f64| handler_time((!ms.is_nan()).then(|| whole(ms)));
+        let has_times = self.runs.iter().flatten().any(|point| !point.handler_ms.is_nan());
+        has_times.then(|| self.chart("Handler time", &[("", "accent", |point| point.handler_ms)], round_up, words))
+    }
+
     fn chart(&self, title: &'static str, figures: &[Figure], top: fn(f64) -> f64, words: fn(f64) -> String) -> Chart {
         let points = || self.runs.iter().flatten();
         let top = top(points().flat_map(|point| figures.iter().map(move |(.., of)| of(point))).fold(0.0, f64::max));
         let line = |&(name, class, of): &Figure| {
-            let runs = self.runs.iter().map(|run| path(run.iter().map(|point| (self.x(point.at_ms), of(point) / top))));
+            let is_known = |point: &&Point| !of(point).is_nan();
+            let runs = self.runs.iter().map(|run| path(run.iter().filter(is_known).map(|point| (self.x(point.at_ms), of(point) / top))));
             Line { name, class, path: runs.collect(), newest: points().last().map(of).map(words).unwrap_or_default() }
         };
         let read = |point: &Point| {
@@ -172,6 +188,8 @@ impl Point {
         let most = |of: fn(&wire::HistoryStep) -> u64| real(steps.iter().map(of).max().unwrap_or(0));
         let seconds = real((steps.len() as u64 * step_ms).max(1)) / 1_000.0;
         let rate = |of: fn(&wire::HistoryStep) -> u64| steps.iter().map(|step| real(of(step))).sum::<f64>() / seconds;
+        let attempts = |step: &wire::HistoryStep| real(step.acked + step.failed);
+        let handler_ms: f64 = steps.iter().map(|step| real(step.handler_ms()) * attempts(step)).sum();
         Point {
             at_ms: steps.last().map_or(0, |step| step.at_ms),
             backlog: most(|step| step.backlog),
@@ -179,6 +197,7 @@ impl Point {
             published: rate(|step| step.published),
             acked: rate(|step| step.acked),
             failed: rate(|step| step.failed),
+            handler_ms: handler_ms / steps.iter().map(attempts).sum::<f64>(),
         }
     }
 }
@@ -212,6 +231,17 @@ fn round_up(value: f64) -> f64 {
     let power = 10_f64.powf(value.max(1.0).log10().floor());
     let steps: &[f64] = if power > 1.0 { &[1.0, 1.5, 2.0, 3.0, 4.0, 6.0, 8.0] } else { &[1.0, 2.0, 4.0, 6.0, 8.0] };
     steps.iter().map(|step| step * power).find(|top| *top >= value).unwrap_or(10.0 * power)
+}
+
+/// The time that a handler takes for a message.
+pub(super) fn handler_time(ms: Option<u64>) -> String {
+    match ms {
+        None => "–".to_owned(),
+        Some(0) => "under 1 ms".to_owned(),
+        Some(ms @ ..1_000) => format!("{ms} ms"),
+        Some(ms @ ..10_000) => format!("{:.1} s", real(ms) / 1_000.0),
+        Some(ms) => age(ms),
+    }
 }
 
 /// `assets/live.js` writes the same form.

@@ -4,9 +4,9 @@ use qwerq_proto::{ErrorCode, wire};
 
 use super::frame::ErrorPage;
 
-/// What where.html and mistake.html print.
+/// What mistake.html prints.
 pub(super) struct Condition {
-    pub(super) text: String,
+    text: String,
     pub(super) mistake: Option<Mistake>,
 }
 

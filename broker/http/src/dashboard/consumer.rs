@@ -1,10 +1,11 @@
 //! Who consumes, reads and serves, as pages show it.
 
-use qwerq_broker::quantity::{age, count};
+use qwerq_broker::quantity::count;
 use qwerq_proto::ErrorCode;
 
 use crate::api::clients::{self, Consumer};
 
+use super::chart::handler_time;
 use super::frame::ErrorPage;
 use super::visit::Visit;
 
@@ -32,12 +33,7 @@ impl From<Consumer> for ConsumerView {
             connection: consumer.session.to_string(),
             in_flight: count(consumer.in_flight),
             prefetch: count(u64::from(consumer.prefetch)),
-            time: match consumer.handler_ms {
-                None => "–".to_owned(),
-                Some(0) => "under 1 ms".to_owned(),
-                Some(ms @ ..1_000) => format!("{ms} ms"),
-                Some(ms) => age(ms),
-            },
+            time: handler_time(consumer.handler_ms),
         }
     }
 }

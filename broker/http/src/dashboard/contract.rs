@@ -102,7 +102,7 @@ pub(super) async fn contract(mut visit: Visit, QueueName(name): QueueName, Asked
     let files: Vec<FileView> = sources.into_iter().filter(bundled::is_shown).map(file).collect();
     Ok(page(&ContractPage {
         frame: visit.frame(format!("Contract of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
-        command: format!("qwer-q schema register -q {name} -p message.proto -m my.v1.Message"),
+        command: format!("qwer-q contract register -q {name} -p message.proto -m my.v1.Message"),
         compatibility: queue.options.and_then(|options| options.compatibility).unwrap_or_default(),
         versions,
         shown: current.version,

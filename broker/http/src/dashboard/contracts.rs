@@ -64,7 +64,7 @@ pub(super) async fn contracts(mut visit: Visit, Asked(shown): Asked<Shown>) -> R
     Ok(page(&ContractsPage {
         frame: visit.frame("Contracts", Section::Contracts),
         summary,
-        command: "qwer-q schema register -q orders -p order.proto -m shop.v1.Order",
+        command: "qwer-q contract register -q orders -p order.proto -m shop.v1.Order",
         gen_commands: GEN_COMMANDS,
         rows: versions.into_iter().map(row).collect(),
         pager,

@@ -1,62 +1,42 @@
-//! The page of a queue's dead letters: first by their error (`kinds.rs`), then why each one failed, an editor for its payload, and actions on one, some or all of them.
+//! The list `dead` of a queue's page: dead letters by their error (`kinds.rs`), then each one with an editor for its payload, and actions on
+//! one, some or all of them.
 //!
-//! This module only renders the page. `assets/dead_letters.js` sends the actions.
+//! This module only renders the list. `assets/dead_letters.js` sends the actions.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use askama::Template;
-use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use qwerq_broker::front_end::QueueNames;
 use qwerq_broker::quantity::count;
-use qwerq_proto::{OWN_DLQ_BASE, op, queue_option, wire};
-use serde::Deserialize;
-use utoipa::IntoParams;
+use qwerq_proto::{OWN_DLQ_BASE, op, wire};
 
-use super::asked::{Asked, QueueName};
 use super::choice::{Choice, choices};
-use super::condition::Condition;
-use super::frame::{ErrorPage, Frame, Section, page};
+use super::frame::{ErrorPage, fragment};
 use super::kinds::{self, Kinds};
 use super::link::encoded;
 use super::message::{MessageView, PageContracts};
 use super::pager::Pager;
-use super::queue_head::{QueueHead, Tab};
-use super::search;
-use super::time::Time;
+use super::query::Query;
+use super::queue::{List, Listing};
+use super::queue_head::QueueHead;
+use super::search::{self, Progress};
+use super::state::State;
+use super::time::{Time, now_ms};
 use super::visit::Visit;
 
 /// Dead letters of one page.
-const ROWS: u32 = 50;
+const ROWS: u32 = 25;
+
+/// Dead letters that a search for text reads in one step.
+const SEARCHED_AT_ONCE: u32 = 200;
 
 /// The broker reads a limited number of dead letters in each step. One page takes so many steps to fill its list.
 const STEPS_MAX: usize = 20;
 
 /// Lines that the payload's editor has at most.
 const EDITOR_ROWS_MAX: usize = 24;
-
-/// Which dead letters are shown.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(default)]
-pub(super) struct Shown {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
-    reason: String,
-    /// The group that they are of.
-    group: String,
-    /// First position in the dead letter queue.
-    from: String,
-    /// The error of one kind, with its placeholders. Empty: those without an error.
-    error: Option<String>,
-    /// Only those for which this CEL expression over the fields of the payload is true.
-    #[serde(rename = "where")]
-    #[param(rename = "where")]
-    condition: String,
-    /// First position that is counted by error.
-    count_from: String,
-}
 
 struct DeadLetterView {
     message: MessageView,
@@ -84,9 +64,9 @@ const SOURCES_MAX: usize = 100;
 
 #[derive(Template)]
 #[template(path = "dead_letters.html")]
-struct DeadLettersPage {
-    frame: Frame,
-    head: QueueHead,
+struct DeadLetters<'a> {
+    head: &'a QueueHead,
+    query: &'a Query,
     has_none: bool,
     /// The queues that name this one for their dead letters.
     sources: Vec<Arc<str>>,
@@ -95,9 +75,9 @@ struct DeadLettersPage {
     group: String,
     groups: Vec<String>,
     error: Option<String>,
-    condition: Condition,
     is_filtered: bool,
-    kinds: Kinds,
+    /// `None`: text is searched for. The broker cannot count, redrive or purge by text.
+    kinds: Option<Kinds>,
     /// The filter as the API takes it.
     filter: String,
     matching: &'static str,
@@ -107,110 +87,121 @@ struct DeadLettersPage {
     /// The message type that edited payloads are of.
     contract: String,
     dead_letters: Vec<DeadLetterView>,
+    progress: Option<Progress>,
     pager: Pager,
 }
 
-/// The dead letters of a queue
-#[utoipa::path(
-    get, path = "/queues/{queue}/dead-letters", tag = "dashboard",
-    params(("queue" = String, Path, description = "Name of the queue"), Shown),
-    responses(
-        (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong, or that this queue cannot have dead letters", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
-    )
-)]
-pub(super) async fn dead_letters(mut visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
-    let queue = visit.queue(&name).await?;
-    let head = QueueHead::of(&mut visit, &queue, Tab::DeadLetters).await?;
-    let mut condition = Condition::new(&shown.condition);
+pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<List, ErrorPage> {
+    let &Listing { queue, head, shown, query, counts } = listing;
+    let all = wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
     let wanted = wire::DeadLetters {
-        queue: name.clone(),
         group: shown.group.clone(),
         reason: shown.reason.clone(),
         error: shown.error.clone(),
-        filter: condition.text.clone(),
-        ..wire::DeadLetters::default()
+        filter: query.condition.clone(),
+        ..all.clone()
     };
     let (from_seq, count_from) = (shown.from.parse().unwrap_or(0), shown.count_from.parse().unwrap_or(0));
-    let (listed, next) = condition.judged(listed(&mut visit, wire::DeadLetters { from_seq, ..wanted.clone() }).await)?;
-    let kinds = condition.judged(Kinds::count(&mut visit, &wire::DeadLetters { from_seq: count_from, ..wanted.clone() }, address).await)?;
-    let is_filtered = wanted != wire::DeadLetters { queue: name.clone(), ..wire::DeadLetters::default() };
-    let named = QueueNames { dead_letter_queue: Some(name.clone()), limit: SOURCES_MAX, ..QueueNames::default() };
-    let sources = visit.broker().queue_names(visit.caller(), named).await;
-    // The figures do not tell whose the messages of a named dead letter queue are, so they are counted.
-    let is_shared = !sources.is_empty() || queue.options.as_ref().and_then(queue_option::dead_letter_queue).is_some();
-    let has_none = if is_shared { !is_filtered && from_seq == 0 && listed.is_empty() && next.is_none() } else { head.dead == 0 };
-    let matching_count = match (is_filtered || is_shared, count_from == 0 && kinds.further.is_none()) {
-        (false, _) => count(head.dead),
-        (true, true) => count(kinds.letters),
-        (true, false) => format!("at least {}", count(kinds.letters)),
+    let Page { listed, read, next } = page(visit, wire::DeadLetters { from_seq, ..wanted.clone() }, query).await?;
+    let link = |from: u64| format!("{}{}&from={from}", listing.address(State::Dead), parameters(&wanted));
+    let (mut kinds, mut progress, mut pager) = (None, None, Pager::default());
+    if query.has_text() {
+        let (searched, next) = (wire::Searched { read, ..wire::Searched::default() }, next.map(link).unwrap_or_default());
+        progress = Some(Progress::of_list(State::Dead, listed.len(), searched, counts.messages(State::Dead), next));
+    } else {
+        kinds = Some(Kinds::count(visit, &wire::DeadLetters { from_seq: count_from, ..wanted.clone() }, address).await?);
+        pager = Pager {
+            previous: (from_seq > 0).then(|| link(0)),
+            previous_text: "First page",
+            next: next.map(link),
+            next_text: "Later",
+            ..pager
+        };
+    }
+    let is_filtered = wanted != all;
+    let matching_count = match &kinds {
+        Some(kinds) if is_filtered || head.shares_dead_letters => {
+            format!("{}{}", if count_from == 0 && kinds.further.is_none() { "" } else { "at least " }, count(kinds.letters))
+        }
+        _ => count(head.dead),
     };
-    let mut contracts = PageContracts::of(&name);
-    let mut dead_letters = Vec::with_capacity(listed.len());
+    let is_empty = listed.is_empty() && next.is_none();
+    let (mut contracts, mut dead_letters) = (PageContracts::of(&queue.name), Vec::with_capacity(listed.len()));
     for dead_letter in listed {
         let payload = dead_letter.payload.clone();
-        dead_letters.push(view(contracts.view(&mut visit, dead_letter).await, &payload));
+        dead_letters.push(view(contracts.view(visit, dead_letter).await, &payload));
     }
-    let link = |from: u64| format!("{}&from={from}#letters", address(&wanted));
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
-    let pager = Pager {
-        previous: (from_seq > 0).then(|| link(0)),
-        previous_text: "First page",
-        next: next.map(link),
-        next_text: "Later",
-        ..Pager::default()
-    };
     let reasons = ["", "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched"]
         .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
-    Ok(page(&DeadLettersPage {
-        frame: visit.frame(format!("Dead letters of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
-        has_none,
-        sources,
+    let named = QueueNames { dead_letter_queue: Some(queue.name.clone()), limit: SOURCES_MAX, ..QueueNames::default() };
+    let html = fragment(&DeadLetters {
+        has_none: is_empty && !is_filtered && !query.has_text() && from_seq == 0,
+        sources: visit.broker().queue_names(visit.caller(), named).await,
         head,
+        query,
         has_contract: queue.contract.is_some(),
-        contract: queue.contract.map(|contract| contract.message_type).unwrap_or_default(),
-        max_deliveries: queue.options.and_then(|options| options.max_deliveries).unwrap_or_default(),
+        contract: queue.contract.as_ref().map(|contract| contract.message_type.clone()).unwrap_or_default(),
+        max_deliveries: queue.options.as_ref().and_then(|options| options.max_deliveries).unwrap_or_default(),
         reasons: choices(&reasons, &shown.reason),
-        filter: kinds::selection(&wanted, None, now_ms),
-        error: shown.error,
-        condition,
+        filter: kinds::selection(&wanted, None, now_ms()),
+        error: shown.error.clone(),
         is_filtered,
         kinds,
         matching: if is_filtered { "that match" } else { "of them" },
         matching_count,
-        groups: queue.groups.into_iter().map(|group| group.name).collect(),
-        group: shown.group,
+        groups: queue.groups.iter().map(|group| group.name.clone()).collect(),
+        group: shown.group.clone(),
         dead_letters,
+        progress,
         pager,
-    }))
+    });
+    Ok(List { state: State::Dead, html, is_empty, renews: false })
 }
 
-/// One page of dead letters, and where the next one begins.
-async fn listed(visit: &mut Visit, mut wanted: wire::DeadLetters) -> Result<(Vec<wire::Delivered>, Option<u64>), ErrorPage> {
-    let mut listed = Vec::new();
+/// One page of dead letters.
+#[derive(Default)]
+struct Page {
+    listed: Vec<wire::Delivered>,
+    /// How many the search for text has looked at.
+    read: u64,
+    /// Where the next page begins.
+    next: Option<u64>,
+}
+
+async fn page(visit: &mut Visit, mut wanted: wire::DeadLetters, query: &Query) -> Result<Page, ErrorPage> {
+    let (mut page, mut contracts, mut bytes) = (Page::default(), PageContracts::of(&wanted.queue), 0);
+    wanted.max = if query.has_text() { SEARCHED_AT_ONCE } else { ROWS + 1 };
     for _ in 0..STEPS_MAX {
-        wanted.max = ROWS + 1 - u32::try_from(listed.len()).expect("a page at most");
         let step = visit.ask(op::DeadLetters, &wanted).await?;
-        listed.extend(step.messages);
-        if listed.len() > ROWS as usize {
-            let next = listed.pop().map(|dead_letter| dead_letter.seq);
-            return Ok((listed, next));
+        let taken = match query.has_text() {
+            true => query.search().verdicts(visit, &mut contracts, step.messages.clone(), &mut wire::Searched::default()).await,
+            false => vec![true; step.messages.len()],
+        };
+        for (dead_letter, is_taken) in step.messages.into_iter().zip(taken) {
+            if is_taken && page.listed.len() == ROWS as usize {
+                return Ok(Page { next: Some(dead_letter.seq), ..page });
+            }
+            (page.read, bytes) = (page.read + 1, bytes + dead_letter.payload.len());
+            page.listed.extend(is_taken.then_some(dead_letter));
         }
-        let Some(next) = step.next_seq else { return Ok((listed, None)) };
+        let Some(next) = step.next_seq else { return Ok(page) };
         wanted.from_seq = next;
-        if search::is_enough(0, listed.iter().map(|dead_letter| dead_letter.payload.len()).sum()) {
+        if search::is_enough(page.read, bytes) {
             break;
         }
     }
-    Ok((listed, Some(wanted.from_seq)))
+    Ok(Page { next: Some(wanted.from_seq), ..page })
 }
 
 /// The page that shows a selection.
 fn address(wanted: &wire::DeadLetters) -> String {
+    format!("/queues/{}?state=dead&where={}{}", wanted.queue, encoded(&wanted.filter), parameters(wanted))
+}
+
+/// The parameters for the reason, the group and the error of a selection.
+fn parameters(wanted: &wire::DeadLetters) -> String {
     let error = wanted.error.as_ref().map_or_else(String::new, |error| format!("&error={}", encoded(error)));
-    let [reason, group, filter] = [&wanted.reason, &wanted.group, &wanted.filter].map(|value| encoded(value));
-    format!("/queues/{}/dead-letters?reason={reason}&group={group}&where={filter}{error}", wanted.queue)
+    format!("&reason={}&group={}{error}", encoded(&wanted.reason), encoded(&wanted.group))
 }
 
 fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {

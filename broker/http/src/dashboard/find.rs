@@ -96,8 +96,7 @@ pub(super) async fn find(mut visit: Visit, Asked(sought): Asked<Sought>) -> Resu
             Err(page) => return Err(page),
         }
     }
-    // The search leaves a queue at its first hit, so it may end without having read all.
-    let total = if next.is_empty() { scan.looked_at } else { queues.iter().map(|queue| queue.depth).sum() };
+    let total = queues.iter().map(|queue| queue.depth).sum();
     let progress = Progress::new(scan.hits.len(), scan.looked_at, total, next);
     let frame = visit.frame("Search", Section::Nowhere).searching(&sought.q);
     Ok(page(&FindPage { frame, names, more_names, hits: scan.hits, progress }))
@@ -159,9 +158,9 @@ impl Scan<'_> {
     async fn hit(&mut self, visit: &mut Visit, queue: &Arc<str>, message: wire::Delivered, delayed_after: Option<&str>) {
         let (seq, key) = (message.seq, &self.sought.q);
         let (what, href) = match (delayed_after, queue.strip_suffix(name::DLQ_SUFFIX)) {
-            (Some(after), _) => ("a delayed message".to_owned(), format!("/queues/{queue}/delayed?after={}", encoded(after))),
+            (Some(after), _) => ("a delayed message".to_owned(), format!("/queues/{queue}?state=delayed&after={}", encoded(after))),
             (None, Some(source)) if visit.queue(source).await.is_ok() => {
-                (format!("dead letter {seq}"), format!("/queues/{source}/dead-letters?from={seq}#letter-{seq}"))
+                (format!("dead letter {seq}"), format!("/queues/{source}?state=dead&from={seq}#letter-{seq}"))
             }
             (None, _) => (format!("message {seq}"), format!("/queues/{queue}/message?seq={seq}")),
         };
@@ -172,7 +171,7 @@ impl Scan<'_> {
             let explained = visit.try_ask(op::Explain, &request).await.unwrap_or_default();
             explanations.extend(explained.explanations.into_iter().take(NAMES_MAX).map(|explanation| explanation.text));
         }
-        let others = is_key.then(|| format!("/queues/{queue}/messages?key={}", encoded(key)));
+        let others = is_key.then(|| format!("/queues/{queue}?q=key:{}", encoded(key)));
         let message = PageContracts::of(queue).view(visit, message).await;
         self.hits.push(Hit { queue: Arc::clone(queue), what, href, others, explanations, message });
     }

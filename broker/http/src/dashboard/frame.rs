@@ -160,6 +160,11 @@ pub(super) fn page_with(status: StatusCode, template: &impl Template) -> Respons
     }
 }
 
+/// Renders a part of a page.
+pub(super) fn fragment(template: &impl Template) -> String {
+    template.render().expect("a string takes all text, and no value of a page fails to print")
+}
+
 /// What the broker refused, as a page.
 pub(super) struct ErrorPage {
     pub(super) look: Look,

@@ -50,7 +50,7 @@ pub(super) async fn group_options(
     if queue.groups.iter().all(|known| known.name != group) {
         return Err(visit.refused(ErrorCode::GroupNotFound.with(format!("queue `{queue_name}` has no group `{}`", excerpt(&group)))));
     }
-    let head = QueueHead::of(&mut visit, &queue, Tab::Overview).await?;
+    let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;
     let controls = visit.ask(op::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
     let (in_force, of_queue) = (InForce::of(&queue, &controls, &group), InForce::of(&queue, &controls, ""));
     let has_lanes = !head.is_stream && !name::is_dlq(&queue_name);

@@ -68,7 +68,7 @@ pub(super) async fn lanes(
     Asked(Whose { group }): Asked<Whose>,
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
-    let head = QueueHead::of(&mut visit, &queue, Tab::Lanes).await?;
+    let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;
     let request = wire::LaneList { queue: name.clone(), group: group.clone(), limit: SHOWN };
     let lanes = match visit.try_ask(op::LaneList, &request).await {
         Ok(lanes) => lanes,

@@ -38,7 +38,7 @@ pub(super) struct ViolationView {
 pub(super) struct MarkView {
     pub(super) name: &'static str,
     pub(super) value: String,
-    /// Name and value for a list.
+    /// Name and value for a list. Empty for the ordering key, which has a place of its own.
     pub(super) tag: String,
 }
 
@@ -49,9 +49,10 @@ pub(super) struct MessageView {
     pub(super) published: Time,
     pub(super) size: String,
     pub(super) contract: String,
-    pub(super) version: String,
     /// Its ordering key, lane, priority and delay key, as far as it has them.
     pub(super) marks: Vec<MarkView>,
+    /// The beginning of its ordering key.
+    pub(super) key: String,
     pub(super) headers: Vec<(String, String)>,
     pub(super) glimpse: String,
     pub(super) body: String,
@@ -112,10 +113,10 @@ fn view(message: wire::Delivered, readable: Option<&Readable>) -> MessageView {
             (version, None) => format!("version {version}, which is gone"),
             (version, Some(readable)) => format!("{}, version {version}", readable.version.contract.message_type()),
         },
-        version: if stated == 0 { String::new() } else { format!("v{stated}") },
         marks: marks(&message),
+        key: shortened(&message.ordering_key, KEY_CHARS),
         headers: message.headers.into_iter().map(|header| (header.name, header.value)).collect(),
-        glimpse: shown.violation.as_ref().map_or_else(|| glimpse(&shown.brief), |violation| glimpse(&violation.text)),
+        glimpse: glimpse(&shown.brief),
         body: shown.text,
         form: shown.form,
         violation: shown.violation,
@@ -125,13 +126,14 @@ fn view(message: wire::Delivered, readable: Option<&Readable>) -> MessageView {
 
 fn marks(message: &wire::Delivered) -> Vec<MarkView> {
     let all = [
-        ("Ordering key", "key", message.ordering_key.clone()),
+        ("Ordering key", "", message.ordering_key.clone()),
         ("Lane", "lane", message.lane.clone()),
         ("Priority", "priority", message.priority.map(|priority| priority.to_string()).unwrap_or_default()),
         ("Delay key", "delay key", message.delay_key.clone()),
     ];
     let given = all.into_iter().filter(|(.., value)| !value.is_empty());
-    given.map(|(name, short, value)| MarkView { name, tag: format!("{short} {}", shortened(&value, KEY_CHARS)), value }).collect()
+    let tag = |short: &str, value: &str| if short.is_empty() { String::new() } else { format!("{short} {}", shortened(value, KEY_CHARS)) };
+    given.map(|(name, short, value)| MarkView { name, tag: tag(short, &value), value }).collect()
 }
 
 struct Body {

@@ -1,173 +1,287 @@
-//! The message browser: the messages of a queue or stream, page by page from a position, or as results of a search. Browsing leases
-//! nothing.
+//! The lists of a queue's page for all states but `dead`. Listing leases nothing.
+//!
+//! One request reads a limited number of messages, and says where to continue. `assets/search.js` repeats it for a search.
 
 use askama::Template;
-use axum::response::Response;
-use qwerq_proto::{op, wire};
-use serde::Deserialize;
-use utoipa::IntoParams;
+use qwerq_broker::token::Right;
+use qwerq_proto::{ErrorCode, op, wire};
 
-use super::asked::{Asked, QueueName};
-use super::condition::Condition;
-use super::frame::{ErrorPage, Frame, Section, page};
+use super::attempts::{self, StateView};
+use super::frame::{ErrorPage, fragment};
 use super::link::encoded;
 use super::message::{MessageView, PageContracts};
 use super::pager::Pager;
-use super::queue_head::{QueueHead, Tab};
+use super::queue::{List, Listing};
+use super::queue_head::QueueHead;
 use super::search::{self, Progress, Search};
+use super::state::State;
+use super::time::{Time, now_ms};
 use super::visit::Visit;
 
 /// Messages of one page.
-const ROWS: u32 = 50;
+const ROWS: u32 = 25;
 
-/// What is looked for.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(default)]
-pub(super) struct Sought {
-    /// First position, when no text or key is searched for.
-    from: String,
-    /// Search: the whole ordering key.
-    key: String,
-    /// Search: part of the payload's JSON or text, of the id or of a header.
-    text: String,
-    /// Search: only before this position.
-    before: String,
-    /// Only messages for which this CEL expression over the fields of the payload is true.
-    #[serde(rename = "where")]
-    #[param(rename = "where")]
-    condition: String,
+/// Delayed messages that a search reads in one request to the shard.
+const SEARCHED_AT_ONCE: u32 = 200;
+
+/// A page ends after so many messages, if each one needs a request of its own to the shard.
+const ASKED_SINGLY_MAX: u64 = 250;
+
+/// A list with more bytes of payloads does not renew itself.
+const RENEWED_BYTES_MAX: usize = 256 << 10;
+
+/// Snoozed messages follow the failed ones in the list `retrying`. Their `after` begins with this.
+const AFTER_SNOOZED: &str = "snoozed-";
+
+/// A message that was found.
+#[derive(Default)]
+struct Found {
+    message: wire::Delivered,
+    due_at_ms: u64,
+    /// Where it stands in the group that has begun it.
+    begun: Option<wire::MessageState>,
 }
 
-impl Sought {
-    fn is_search(&self) -> bool {
-        !self.key.is_empty() || !self.text.is_empty()
+impl From<wire::Delivered> for Found {
+    fn from(message: wire::Delivered) -> Found {
+        Found { message, ..Found::default() }
     }
+}
+
+/// What one request has read of a list.
+#[derive(Default)]
+pub(super) struct Step {
+    found: Vec<Found>,
+    searched: wire::Searched,
+    bytes: usize,
+    /// The parameter with which the list continues.
+    next: Option<String>,
+    /// The parameter of an earlier page. Empty: the first page.
+    previous: Option<String>,
+    /// It has reached the limit of a request before its page was full.
+    is_cut_short: bool,
+}
+
+impl Step {
+    fn is_full(&self) -> bool {
+        self.found.len() >= ROWS as usize || search::is_enough(self.searched.read, self.bytes)
+    }
+
+    /// Adds those messages that the search takes.
+    async fn add(&mut self, visit: &mut Visit, queue: &str, search: Option<&Search>, mut read: Vec<Found>) {
+        self.searched.read += read.len() as u64;
+        self.bytes += read.iter().map(|found| found.message.payload.len()).sum::<usize>();
+        if let Some(search) = search {
+            // The last error is searched like a header.
+            let with_error = |found: &Found| {
+                let mut message = found.message.clone();
+                let failures = found.begun.iter().flat_map(|begun| &begun.failures);
+                message.headers.extend(failures.map(|failure| wire::Header { name: String::new(), value: failure.error.clone() }));
+                message
+            };
+            let messages = read.iter().map(with_error).collect();
+            let mut taken = search.verdicts(visit, &mut PageContracts::of(queue), messages, &mut self.searched).await.into_iter();
+            read.retain(|_| taken.next() == Some(true));
+        }
+        self.found.extend(read);
+    }
+}
+
+struct Row {
+    /// It is unique on the page, and stays the same while the message is in the list.
+    id: String,
+    message: MessageView,
+    due: Time,
+    begun: Option<StateView>,
 }
 
 #[derive(Template)]
 #[template(path = "messages.html")]
-struct MessagesPage {
-    frame: Frame,
-    head: QueueHead,
-    from_word: &'static str,
-    from: String,
-    key: String,
-    text: String,
-    has_contract: bool,
-    condition: Condition,
-    messages: Vec<MessageView>,
-    /// Of a search.
+struct Messages<'a> {
+    head: &'a QueueHead,
+    state: State,
+    may_cancel: bool,
+    rows: Vec<Row>,
     progress: Option<Progress>,
     pager: Pager,
 }
 
-/// The messages of a queue
-#[utoipa::path(
-    get, path = "/queues/{queue}/messages", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Sought),
-    responses(
-        (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
-        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
-    )
-)]
-pub(super) async fn messages(mut visit: Visit, QueueName(name): QueueName, Asked(sought): Asked<Sought>) -> Result<Response, ErrorPage> {
-    let queue = visit.queue(&name).await?;
-    let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
-    let mut condition = Condition::new(&sought.condition);
-    let (found, from, progress, pager) = match sought.is_search() {
-        _ if !condition.text.is_empty() => {
-            let outcome = filtered(&mut visit, &queue, &condition.text, sought.from.trim().parse().unwrap_or(0)).await;
-            let (found, progress) = condition.judged(outcome)?;
-            (found, String::new(), progress, Pager::default())
-        }
-        true => {
-            let (found, progress) = searched(&mut visit, &queue, &sought).await?;
-            (found, String::new(), Some(progress), Pager::default())
-        }
-        false => {
-            let (found, from, pager) = listed(&mut visit, &queue, &sought, head.is_stream).await?;
-            (found, from.to_string(), None, pager)
-        }
-    };
-    let mut contracts = PageContracts::of(&name);
-    let mut messages = Vec::with_capacity(found.len());
-    for message in found {
-        messages.push(contracts.view(&mut visit, message).await);
+pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State, step: Step) -> List {
+    let (head, is_search) = (listing.head, listing.query.is_search());
+    let link = |parameter: &String| format!("{}&{parameter}", listing.address(state));
+    let (mut pager, mut progress) = (Pager::default(), None);
+    if is_search || step.is_cut_short {
+        let next = step.next.as_ref().map(link).unwrap_or_default();
+        // A search for waiting messages reads all stored ones.
+        let total = listing.counts.messages(if state == State::Waiting { State::Stored } else { state });
+        progress = Some(Progress::of_list(state, step.found.len(), step.searched, total, next));
+    } else {
+        let previous_text = if state == State::Stored { "Earlier" } else { "First page" };
+        pager = Pager {
+            previous: step.previous.as_ref().map(link),
+            previous_text,
+            next: step.next.as_ref().map(link),
+            next_text: "Later",
+            ..pager
+        };
     }
-    Ok(page(&MessagesPage {
-        frame: visit.frame(format!("Messages of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
-        from_word: if head.is_stream { "From offset" } else { "From position" },
-        head,
-        from,
-        key: sought.key,
-        text: sought.text,
-        has_contract: queue.contract.is_some(),
-        condition,
-        messages,
-        progress,
-        pager,
-    }))
+    let is_first = [&listing.shown.from, &listing.shown.after, &listing.query.typed].iter().all(|given| given.is_empty());
+    let bytes: usize = step.found.iter().map(|found| found.message.payload.len()).sum();
+    let renews = is_first && progress.is_none() && state != State::Stored && bytes <= RENEWED_BYTES_MAX;
+    let is_empty = step.found.is_empty() && step.next.is_none() && progress.as_ref().is_none_or(|progress| progress.unevaluated == 0);
+    let (mut contracts, mut rows) = (PageContracts::of(&head.name), Vec::new());
+    for Found { message, due_at_ms, begun } in step.found {
+        let message = contracts.view(visit, message).await;
+        let id = match &begun {
+            Some(begun) => format!("{}-{}-{}", state.words().name, message.seq, begun.group),
+            None if state == State::Delayed => format!("delayed-{}-{due_at_ms}", message.id),
+            None => format!("message-{}", message.seq),
+        };
+        rows.push(Row { id, message, due: Time::short(due_at_ms), begun: begun.map(|begun| attempts::view(head, begun)) });
+    }
+    let may_cancel = visit.caller().who.may(Right::Publish, &head.name);
+    List { state, html: fragment(&Messages { head, state, may_cancel, rows, progress, pager }), is_empty, renews }
 }
 
-/// The messages from a position on, and the links to the neighbouring pages.
-async fn listed(
-    visit: &mut Visit,
-    queue: &wire::QueueInfo,
-    sought: &Sought,
-    is_stream: bool,
-) -> Result<(Vec<wire::Delivered>, u64, Pager), ErrorPage> {
+/// The search for lists that the broker cannot filter. `None`: all messages are wanted.
+async fn own_search(visit: &mut Visit, listing: &Listing<'_>) -> Option<Search> {
+    let query = listing.query;
+    if query.condition.is_empty() {
+        return query.has_text().then(|| query.search());
+    }
+    let active = PageContracts::of(&listing.queue.name).version(visit, 0).await?.version.clone();
+    Some(query.search().with_filter(active.contract.filter(&query.condition).ok()?))
+}
+
+/// The delayed messages, in the order in which they fall due.
+pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<Step, ErrorPage> {
+    let search = own_search(visit, listing).await;
+    let mut request = wire::PeekDelayed {
+        queue: listing.queue.name.clone(),
+        after: listing.shown.after.clone(),
+        max: if search.is_some() { SEARCHED_AT_ONCE } else { ROWS },
+        delay_key: listing.query.delay_key.clone(),
+    };
+    let mut step = Step { previous: (!request.after.is_empty()).then(String::new), ..Step::default() };
+    loop {
+        let page = visit.ask(op::PeekDelayed, &request).await?;
+        let found = |stored: wire::StoredMessage| Found { due_at_ms: stored.due_at_ms(), ..stored.message.unwrap_or_default().into() };
+        step.add(visit, &request.queue, search.as_ref(), page.messages.into_iter().map(found).collect()).await;
+        step.next = (!page.next.is_empty()).then(|| format!("after={}", encoded(&page.next)));
+        if step.next.is_none() || step.is_full() {
+            return Ok(step);
+        }
+        request.after = page.next;
+    }
+}
+
+/// The messages that are in flight or retrying, by group and position.
+pub(super) async fn begun(visit: &mut Visit, listing: &Listing<'_>, state: State) -> Result<Step, ErrorPage> {
+    let (search, queue) = (own_search(visit, listing).await, &listing.queue.name);
+    let mut after = listing.shown.after.clone();
+    let mut step = Step { previous: (!after.is_empty()).then(String::new), ..Step::default() };
+    let mut listed = 0;
+    loop {
+        let (prefix, name, place) = match after.strip_prefix(AFTER_SNOOZED) {
+            Some(place) => (AFTER_SNOOZED, "snoozed", place),
+            None => ("", state.words().name, &*after),
+        };
+        let request =
+            wire::MessageList { queue: queue.clone(), state: name.to_owned(), after: place.to_owned(), max: ROWS, group: String::new() };
+        let page = visit.ask(op::MessageList, &request).await?;
+        listed += page.states.len() as u64;
+        let mut read = Vec::new();
+        for begun in page.states.into_iter().filter(|begun| !is_waiting(begun)) {
+            let stored = search::peek(visit, queue, begun.seq, 1).await?.into_iter().find(|message| message.seq == begun.seq);
+            // A damaged message has no id and cannot be read. Any other one was settled meanwhile.
+            let message = stored.or_else(|| begun.id.is_empty().then(|| wire::Delivered { seq: begun.seq, ..wire::Delivered::default() }));
+            read.extend(message.map(|message| Found { begun: Some(begun), ..message.into() }));
+        }
+        step.add(visit, queue, search.as_ref(), read).await;
+        after = match (page.next.is_empty(), name) {
+            (false, _) => format!("{prefix}{}", page.next),
+            (true, "retrying") => AFTER_SNOOZED.to_owned(),
+            (true, _) => return Ok(step),
+        };
+        step.is_cut_short = listed >= ASKED_SINGLY_MAX && !step.is_full();
+        if step.is_full() || step.is_cut_short {
+            return Ok(Step { next: Some(format!("after={}", encoded(&after))), ..step });
+        }
+    }
+}
+
+/// The messages that have a position: all of them, or those that wait.
+pub(super) async fn stored(visit: &mut Visit, listing: &Listing<'_>, state: State) -> Result<Step, ErrorPage> {
+    let (queue, query) = (listing.queue, listing.query);
+    let from = query.from.or_else(|| listing.shown.from.trim().parse().ok());
+    let mut step = Step::default();
+    let messages = if !query.condition.is_empty() {
+        let peek = wire::Peek {
+            queue: queue.name.clone(),
+            from_seq: from.unwrap_or(0),
+            max: ROWS,
+            filter: query.condition.clone(),
+            start_at: None,
+        };
+        let fetched = visit.ask(op::Peek, &peek).await?;
+        (step.searched, step.next) = (fetched.searched.unwrap_or_default(), fetched.next_seq.map(|next| format!("from={next}")));
+        fetched.messages
+    } else if query.has_text() {
+        let before = listing.shown.before.trim().parse().unwrap_or(queue.next_seq).min(queue.next_seq);
+        let found = search::back(visit, &queue.name, &query.search(), queue.first_seq, before, ROWS as usize).await?;
+        (step.searched.read, step.next) = (found.looked_at, found.before.map(|before| format!("before={before}")));
+        found.messages
+    } else {
+        return browsed(visit, listing, state, from).await;
+    };
+    for message in messages {
+        if is_in(visit, queue, state, message.seq).await? {
+            step.found.push(message.into());
+        }
+    }
+    Ok(step)
+}
+
+/// One page from a position on.
+async fn browsed(visit: &mut Visit, listing: &Listing<'_>, state: State, from: Option<u64>) -> Result<Step, ErrorPage> {
+    let queue = listing.queue;
+    let page_before = |seq: u64| seq.saturating_sub(ROWS.into()).max(queue.first_seq);
     // A stream opens at its end, because people look for the newest messages.
-    let from = match sought.from.trim().parse() {
-        Ok(from) => from,
-        Err(_) if is_stream => queue.next_seq.saturating_sub(ROWS.into()).max(queue.first_seq),
-        Err(_) => queue.first_seq,
-    };
-    let mut messages = search::peek(visit, &queue.name, from, ROWS + 1).await?;
-    // An answer ends early when messages are large.
-    let next = match messages.len() > ROWS as usize {
-        true => messages.pop().map(|message| message.seq),
-        false => match messages.last() {
-            Some(last) => search::peek(visit, &queue.name, last.seq + 1, 1).await?.first().map(|next| next.seq),
-            None => None,
-        },
-    };
-    let link = |from: u64| format!("/queues/{}/messages?from={from}", queue.name);
-    let pager = Pager {
-        words: String::new(),
-        previous: (from > queue.first_seq).then(|| link(from.saturating_sub(ROWS.into()).max(queue.first_seq))),
-        previous_text: "Earlier",
-        next: next.map(link),
-        next_text: "Later",
-    };
-    Ok((messages, from, pager))
+    let mut next = from.unwrap_or(if listing.head.is_stream { page_before(queue.next_seq) } else { queue.first_seq });
+    let previous = if state == State::Stored { format!("from={}", page_before(next)) } else { String::new() };
+    let mut step = Step { previous: (next > queue.first_seq).then_some(previous), ..Step::default() };
+    loop {
+        let messages = search::peek(visit, &queue.name, next, if step.is_full() { 1 } else { ROWS + 1 }).await?;
+        if messages.is_empty() {
+            return Ok(step);
+        }
+        for message in messages {
+            step.is_cut_short = step.searched.read >= ASKED_SINGLY_MAX && !step.is_full();
+            if step.is_full() || step.is_cut_short {
+                return Ok(Step { next: Some(format!("from={}", message.seq)), ..step });
+            }
+            (next, step.searched.read, step.bytes) = (message.seq + 1, step.searched.read + 1, step.bytes + message.payload.len());
+            if is_in(visit, queue, state, message.seq).await? {
+                step.found.push(message.into());
+            }
+        }
+    }
 }
 
-/// The next part of a search.
-async fn searched(visit: &mut Visit, queue: &wire::QueueInfo, sought: &Sought) -> Result<(Vec<wire::Delivered>, Progress), ErrorPage> {
-    let search = Search::new(&sought.key, &sought.text);
-    let before = sought.before.trim().parse().unwrap_or(queue.next_seq).min(queue.next_seq);
-    let found = search::back(visit, &queue.name, &search, queue.first_seq, before, ROWS as usize).await?;
-    let total = queue.depth.saturating_sub(queue.delayed);
-    let next = found.before.map_or_else(String::new, |before| {
-        format!("/queues/{}/messages?key={}&text={}&before={before}", queue.name, encoded(&sought.key), encoded(&sought.text))
-    });
-    let progress = Progress { further: "Search further back", ..Progress::new(found.messages.len(), found.looked_at, total, next) };
-    Ok((found.messages, progress))
+/// Whether a stored message belongs into the list `stored` or `waiting`.
+async fn is_in(visit: &mut Visit, queue: &wire::QueueInfo, state: State, seq: u64) -> Result<bool, ErrorPage> {
+    if state == State::Stored || queue.in_flight + queue.backing_off == 0 {
+        return Ok(true);
+    }
+    let request = wire::MessageName { queue: queue.name.clone(), seq: Some(seq), ..wire::MessageName::default() };
+    match visit.try_ask(op::MessageGet, &request).await {
+        Ok(info) => Ok(info.states.iter().any(is_waiting)),
+        Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => Ok(false),
+        Err(error) => Err(visit.refused(error)),
+    }
 }
 
-/// The next step of a search with an expression. The broker evaluates it, from the oldest message to the newest.
-async fn filtered(
-    visit: &mut Visit,
-    queue: &wire::QueueInfo,
-    filter: &str,
-    from_seq: u64,
-) -> Result<(Vec<wire::Delivered>, Option<Progress>), ErrorPage> {
-    let peek = wire::Peek { queue: queue.name.clone(), from_seq, max: ROWS, filter: filter.to_owned(), start_at: None };
-    let step = visit.ask(op::Peek, &peek).await?;
-    let wire::Searched { read, unevaluated, reason, .. } = step.searched.unwrap_or_default();
-    let next =
-        step.next_seq.map_or_else(String::new, |next| format!("/queues/{}/messages?where={}&from={next}", queue.name, encoded(filter)));
-    let progress = Progress::new(step.messages.len(), read, queue.depth.saturating_sub(queue.delayed), next);
-    Ok((step.messages, Some(Progress { unevaluated, reason, ..progress })))
+/// A message whose next attempt is due waits like any other. The counts of the broker have it so too.
+fn is_waiting(state: &wire::MessageState) -> bool {
+    state.state == "waiting" || state.next_try_ms.is_some_and(|at| at <= now_ms())
 }

@@ -4,9 +4,9 @@
 //! A handler asks the broker through [`visit::Visit`], decides what to show, and fills a template from broker/http/templates/.
 
 mod action;
-mod ahead;
 mod asked;
 mod asset;
+mod attempts;
 mod audit;
 mod chart;
 mod choice;
@@ -18,12 +18,12 @@ mod contract;
 mod contracts;
 mod controls;
 mod dead_letters;
-mod delayed;
 mod diff;
 mod find;
 mod form;
 mod frame;
 mod group_options;
+mod groups;
 mod instead;
 mod kinds;
 mod lanes;
@@ -33,7 +33,9 @@ mod messages;
 mod options;
 mod overview;
 mod pager;
+mod prose;
 mod publish;
+mod query;
 mod queue;
 mod queue_head;
 mod refusals;
@@ -41,10 +43,10 @@ mod schedules;
 mod search;
 mod settings;
 mod sign_in;
+mod state;
 mod status;
 mod streams;
 mod time;
-mod unsettled;
 mod visit;
 
 use utoipa_axum::router::OpenApiRouter;
@@ -69,11 +71,12 @@ pub(super) fn pages() -> OpenApiRouter<HttpState> {
         .routes(routes!(queue::queue))
         .routes(routes!(group_options::group_options))
         .routes(routes!(lanes::lanes))
-        .routes(routes!(messages::messages))
-        .routes(routes!(unsettled::message))
-        .routes(routes!(delayed::delayed))
+        .routes(routes!(groups::groups))
+        .routes(routes!(queue::stored))
+        .routes(routes!(attempts::message))
+        .routes(routes!(queue::delayed))
         .routes(routes!(publish::publish))
-        .routes(routes!(dead_letters::dead_letters))
+        .routes(routes!(queue::dead_letters))
         .routes(routes!(contract::contract))
         .routes(routes!(schedules::schedules))
         .routes(routes!(diff::diff))

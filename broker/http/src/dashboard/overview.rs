@@ -1,4 +1,4 @@
-//! The first page: what is wrong and what helps, one chart, and all queues, those in trouble first. Without queues it shows how to create one.
+//! The first page: what is wrong and what helps, all queues, those in trouble first, and one chart. Without queues it shows how to create one.
 
 use std::cmp::Reverse;
 
@@ -32,7 +32,7 @@ const TROUBLES_MAX: usize = 1_000;
 pub(super) struct Shown {
     /// Part of a queue's name.
     q: String,
-    /// `trouble`, `name`, `wait` or `depth`.
+    /// `trouble`, `name`, `wait` or `backlog`.
     sort: String,
     /// From 1.
     page: String,
@@ -70,7 +70,7 @@ struct Step {
 const FIRST_STEPS: [Step; 3] = [
     Step {
         text: "Give the queue a contract: a message type of a .proto file.",
-        command: "qwer-q schema register -q orders -p order.proto -m shop.v1.Order",
+        command: "qwer-q contract register -q orders -p order.proto -m shop.v1.Order",
     },
     Step {
         text: "Publish a message. A body that breaks the contract is refused, with the field.",
@@ -91,6 +91,8 @@ struct Overview {
     /// `None`: the visitor has asked for some queues only.
     whole: Option<(StatusView, History)>,
     shows_all: bool,
+    /// The table names troubles only if the list above it does not have all of them.
+    names_troubles: bool,
     search: String,
     sorts: Vec<Choice>,
     rows: Vec<Row>,
@@ -121,19 +123,20 @@ pub(super) async fn overview(mut visit: Visit, Asked(shown): Asked<Shown>) -> Re
     match shown.sort.as_str() {
         "name" => {}
         "wait" => found.sort_by_key(|(queue, _)| Reverse(queue.oldest_wait_ms)),
-        "depth" => found.sort_by_key(|(queue, _)| Reverse(queue.backlog)),
+        "backlog" | "depth" => found.sort_by_key(|(queue, _)| Reverse(queue.backlog)),
         _ => found.sort_by(|(_, one), (_, other)| worse_first(&one.troubles, &other.troubles)),
     }
     let link = |number| format!("/?q={}&sort={}&page={number}#queues", super::link::encoded(&shown.q), super::link::encoded(&shown.sort));
     let (found, pager) = pager::numbered(found, shown.page.parse().unwrap_or(1), link);
     let trends = chart::trends(&visit, found.iter().map(|(queue, _)| queue.name.to_string()).collect()).await;
-    let sorts = [("trouble", "Trouble first"), ("name", "By name"), ("wait", "By oldest wait"), ("depth", "By backlog")];
+    let sorts = [("trouble", "Trouble first"), ("name", "By name"), ("wait", "By oldest wait"), ("backlog", "By backlog")];
     Ok(page(&Overview {
         frame: visit.frame("Queues", Section::Queues),
         is_empty: all == 0,
         may_create: visit.caller().who.may_somewhere(Right::Manage),
         queues: known,
         first_steps: &FIRST_STEPS,
+        names_troubles: whole.as_ref().is_none_or(|(status, _)| status.rest() > 0),
         whole,
         shows_all,
         sorts: choices(&sorts, &shown.sort),

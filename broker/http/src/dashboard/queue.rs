@@ -1,228 +1,253 @@
-//! The page of one queue: its troubles, figures and charts, its groups and consumers, and why messages are not delivered.
+//! The page of one queue: its troubles, its messages by state, one search box, and its charts.
+//!
+//! `messages.rs` and `dead_letters.rs` make the lists. A search that names no state shows the hits of each state.
 
 use askama::Template;
 use axum::response::Response;
-use qwerq_broker::quantity::{bytes, count, counted};
+use qwerq_broker::quantity::{bytes, count};
 use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::ahead::{self, Summary};
 use super::asked::{Asked, QueueName};
 use super::chart::{Chart, History};
-use super::choice::{Choice, choices};
-use super::consumer::{self, ConsumerView};
-use super::controls::{self, ControlRow};
+use super::condition::Condition;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::link::encoded;
-use super::message::parse_id;
-use super::pager::Pager;
+use super::query::Query;
 use super::queue_head::{QueueHead, Tab};
 use super::refusals::{self, RefusalView};
+use super::state::{Count, Counts, State};
 use super::status::StatusView;
-use super::unsettled::{self, StateView};
 use super::visit::Visit;
+use super::{dead_letters, groups, messages};
 
 /// Troubles that the page shows.
 const TROUBLES: u32 = 10;
 
-/// The rates that only live.js fills in: their keys in the events, and their words.
-const RATES: [(&str, &str); 3] = [("published", "Published"), ("delivered", "Delivered"), ("acked", "Acked")];
-
-/// What is asked about the queue.
+/// Which messages are shown.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct Question {
-    /// `key`, `seq` or `id`.
-    about: String,
-    /// The key, position or id.
-    which: String,
+pub(super) struct Shown {
+    /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead` or `stored`. Empty: the most urgent one, or all for a search.
+    state: String,
+    /// Search: text, an expression, `key:KEY`, `delay-key:KEY`, `from:POSITION` or `where:EXPRESSION`.
+    pub(super) q: String,
+    /// Search: part of the payload's JSON or text, of the id or of a header.
+    pub(super) text: String,
+    /// Search: the whole ordering key.
+    pub(super) key: String,
+    /// Search: the delay key.
+    pub(super) delay_key: String,
+    /// Search: a CEL expression over the fields of the payload.
+    #[serde(rename = "where")]
+    #[param(rename = "where")]
+    pub(super) condition: String,
+    /// First position of a list.
+    pub(super) from: String,
+    /// Search: only before this position.
+    pub(super) before: String,
+    /// Where the page before has ended, in a list that is not ordered by position.
+    pub(super) after: String,
+    /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    pub(super) reason: String,
+    /// Dead letters: the group that gave them up.
+    pub(super) group: String,
+    /// Dead letters: the error of one kind, with its placeholders. Empty: those without an error.
+    pub(super) error: Option<String>,
+    /// Dead letters: first position that is counted by error.
+    pub(super) count_from: String,
     /// The span of the charts: `15m`, `1h`, `6h`, `24h` or `7d`.
     span: String,
-    /// Only messages in this state: `retrying`, `snoozed` or `in-flight`.
-    state: String,
-    /// Where the page of these messages before has ended.
-    after: String,
+    /// `none` leaves out the messages.
+    list: String,
+    /// As on the page of the consumers.
+    about: String,
+    /// As on the page of the consumers, which is then shown instead.
+    which: String,
 }
 
-/// A number at the top.
-struct Figure {
-    key: &'static str,
-    text: &'static str,
-    value: String,
-    of: String,
+/// What a list needs to know of its page.
+pub(super) struct Listing<'a> {
+    pub(super) queue: &'a wire::QueueInfo,
+    pub(super) head: &'a QueueHead,
+    pub(super) shown: &'a Shown,
+    pub(super) query: &'a Query,
+    pub(super) counts: &'a Counts,
 }
 
-struct GroupView {
-    name: String,
-    ack_floor: String,
-    lag: String,
-    in_flight: String,
-    backing_off: String,
-    blocked_keys: String,
-    consumers: String,
-    filter: String,
-    filter_counts: String,
+impl Listing<'_> {
+    /// The first page of a state, with the same search.
+    pub(super) fn address(&self, state: State) -> String {
+        format!("/queues/{}?state={}{}", self.queue.name, state.words().name, self.query.parameters())
+    }
 }
 
-struct ExplanationView {
-    cause: String,
-    text: String,
+/// The messages of one state.
+pub(super) struct List {
+    pub(super) state: State,
+    pub(super) html: String,
+    /// It has no message, and no further page.
+    pub(super) is_empty: bool,
+    /// It is cheap to read again, and holds nothing that the visitor has chosen.
+    pub(super) renews: bool,
 }
 
 #[derive(Template)]
 #[template(path = "queue.html")]
-struct QueuePage {
+struct QueuePage<'a> {
     frame: Frame,
-    head: QueueHead,
-    /// The address that renews the page. It leaves out the question, which may take long.
+    head: &'a QueueHead,
+    /// The address that renews the page.
     renew: String,
     status: StatusView,
-    rates: [(&'static str, &'static str); 3],
-    history: History,
-    charts: [Chart; 3],
-    states: Vec<Choice>,
-    unsettled: Vec<StateView>,
-    pager: Pager,
+    /// Each state with its address.
+    states: Vec<(&'a Count, String)>,
+    /// `None`: the page shows the hits of all states.
+    current: Option<State>,
+    /// The state that the search box searches. `None`: all.
+    chosen: Option<State>,
+    query: &'a Query,
+    has_contract: bool,
+    condition: Condition,
+    lists: Vec<List>,
+    renews_list: bool,
     refusals: Vec<RefusalView>,
-    summaries: Vec<Summary>,
-    figures: Vec<Figure>,
-    floor_word: &'static str,
-    no_groups: &'static str,
-    groups: Vec<GroupView>,
-    controls: Vec<ControlRow>,
-    show_queue: bool,
-    consumers: Vec<ConsumerView>,
-    explanations: Vec<ExplanationView>,
-    refusal: Option<String>,
-    questions: Vec<Choice>,
-    which: String,
+    history: History,
+    charts: Vec<Chart>,
+    stored: String,
+    size: String,
 }
 
-/// One queue
+impl QueuePage<'_> {
+    fn is_current(&self, count: &Count) -> bool {
+        self.current == Some(count.state)
+    }
+}
+
+/// The messages of a queue by state
 #[utoipa::path(
-    get, path = "/queues/{queue}", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Question),
+    get, path = "/queues/{queue}", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
         (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn queue(mut visit: Visit, QueueName(name): QueueName, Asked(question): Asked<Question>) -> Result<Response, ErrorPage> {
+pub(super) async fn queue(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+    if !shown.which.is_empty() {
+        return groups::groups(visit, QueueName(name), Asked(groups::Question { about: shown.about, which: shown.which })).await;
+    }
+    show(visit, name, shown, None).await
+}
+
+/// The same page with the state `stored`
+#[utoipa::path(
+    get, path = "/queues/{queue}/messages", operation_id = "messages", tag = "dashboard",
+    params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
+        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn stored(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+    show(visit, name, shown, Some(State::Stored)).await
+}
+
+/// The same page with the state `delayed`
+#[utoipa::path(
+    get, path = "/queues/{queue}/delayed", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
+        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn delayed(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+    show(visit, name, shown, Some(State::Delayed)).await
+}
+
+/// The same page with the state `dead`
+#[utoipa::path(
+    get, path = "/queues/{queue}/dead-letters", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 400, description = "A page that says that the query is wrong, or that this queue cannot have dead letters", body = String, content_type = "text/html"),
+        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn dead_letters(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+    show(visit, name, shown, Some(State::Dead)).await
+}
+
+async fn show(mut visit: Visit, name: String, shown: Shown, of_path: Option<State>) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
-    let head = QueueHead::of(&mut visit, &queue, Tab::Overview).await?;
-    let is_called = queue.groups.is_empty() && queue.depth == 0 && question.which.is_empty();
-    let (explanations, refusal) = match explained(&mut visit, &name, &question).await {
-        Ok(_) if is_called && head.responders.is_some() => (vec![of_calls(head.responders)], None),
-        Ok(explanations) => (explanations, None),
-        Err(error) => (Vec::new(), Some(error.message)),
-    };
-    let consumers = consumer::of(&visit, Some(&name)).await?;
-    let set = visit.ask(op::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
+    let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
+    let counts = Counts::of(&mut visit, &queue, &head).await;
+    let query = Query::of(&shown, queue.contract.is_some());
+    let chosen = of_path.or_else(|| State::named(&shown.state, &head));
+    let current = query.only_state().or(chosen).or_else(|| (!query.is_search()).then(|| counts.first(&head)));
+    let listing = Listing { queue: &queue, head: &head, shown: &shown, query: &query, counts: &counts };
+
+    let mut condition = Condition::new(&query.condition);
+    let lists = if shown.list == "none" { Vec::new() } else { condition.judged(lists(&mut visit, &listing, current).await)? };
+    let renews_list = current.is_some() && lists.iter().any(|list| list.renews);
+
     let status = visit.ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES }).await?;
-    let history = History::of(&mut visit, &name, &question.span).await?;
-    let (unsettled, pager) = unsettled::list(&mut visit, &head, &question.state, &question.after).await?;
-    let [span, state, after] = [&question.span, &question.state, &question.after].map(|value| encoded(value));
+    let here = current.map_or_else(|| format!("/queues/{name}?state={}", query.parameters()), |state| listing.address(state));
+    let history = History::of(&mut visit, &name, &shown.span).await?.on_page(format!("{here}&"));
+    let states = counts.0.iter().filter(|count| count.state.applies_to(&head) || Some(count.state) == current);
+    let states: Vec<_> = states.map(|count| (count, listing.address(count.state))).collect();
+    let options = queue.options.clone().unwrap_or_default();
     Ok(page(&QueuePage {
-        renew: format!("/queues/{name}?span={span}&state={state}&after={after}"),
+        renew: format!("{here}&span={}{}", encoded(&shown.span), if renews_list { "" } else { "&list=none" }),
         status: StatusView::new(&visit, status),
-        charts: [history.backlog(), history.oldest_wait(), history.rates()],
-        history,
-        states: choices(&[("", "all"), ("retrying", "retrying"), ("snoozed", "snoozed"), ("in-flight", "in flight")], &question.state),
-        unsettled,
-        pager,
+        states,
+        current,
+        chosen,
+        query: &query,
+        has_contract: queue.contract.is_some(),
+        condition,
+        lists,
+        renews_list,
         refusals: refusals::of(&mut visit, &name).await?,
-        summaries: ahead::summaries(&mut visit, &queue, head.is_stream).await,
-        controls: controls::rows(&queue, &set),
+        charts: [history.backlog(), history.oldest_wait(), history.rates()].into_iter().chain(history.handler_time()).collect(),
+        history,
+        stored: of_limit(queue.depth, options.max_messages, count),
+        size: of_limit(queue.bytes, options.max_bytes, bytes),
         frame: visit.frame(name, if head.is_stream { Section::Streams } else { Section::Queues }),
-        rates: RATES,
-        figures: figures(&queue, &head),
-        floor_word: if head.is_stream { "Next offset" } else { "Ack floor" },
-        no_groups: match head.is_stream {
-            true => "No group. Readers without one keep their own offset and leave nothing behind.",
-            false if head.responders.is_some() => "No group: calls go to responders, and leave no messages behind.",
-            false => "No group yet: messages wait for the first consumer, which creates the group `default`.",
-        },
-        head,
-        groups: queue.groups.into_iter().map(|info| group(info, &set)).collect(),
-        show_queue: false,
-        consumers: consumers.into_iter().map(ConsumerView::from).collect(),
-        explanations,
-        refusal,
-        questions: choices(&[("key", "ordering key"), ("seq", "position"), ("id", "message id")], &question.about),
-        which: question.which,
+        head: &head,
     }))
 }
 
-fn figures(queue: &wire::QueueInfo, head: &QueueHead) -> Vec<Figure> {
-    let options = queue.options.clone().unwrap_or_default();
-    let of = |limit: Option<u64>, form: fn(u64) -> String| {
-        limit.filter(|limit| *limit > 0).map_or_else(String::new, |limit| format!("of {}", form(limit)))
-    };
-    let figure = |key, text, value, of| Figure { key, text, value, of };
-    let mut figures = vec![
-        figure("depth", if head.is_stream { "Kept" } else { "Depth" }, count(queue.depth), of(options.max_messages, count)),
-        figure("bytes", "Size", bytes(queue.bytes), of(options.max_bytes, bytes)),
-        match head.is_stream {
-            true => figure("backlog", "Backlog", count(head.backlog), String::new()),
-            false => figure("ready", "Ready", count(queue.ready), String::new()),
-        },
-        figure("in_flight", "In flight", count(queue.in_flight), String::new()),
-        figure("backing_off", "Backing off", count(queue.backing_off), String::new()),
-        figure("delayed", "Delayed", count(queue.delayed), String::new()),
-    ];
-    if let Some(responders) = head.responders {
-        figures.push(figure("responders", "Responders", count(responders), String::new()));
+/// The list of one state. Without a state: the lists that have hits, or may get some.
+async fn lists(visit: &mut Visit, listing: &Listing<'_>, current: Option<State>) -> Result<Vec<List>, ErrorPage> {
+    if !listing.query.condition.is_empty() {
+        // The broker says what is wrong with an expression, also if there is no message to try it on.
+        let (name, filter) = (listing.queue.name.clone(), listing.query.condition.clone());
+        let peek = wire::Peek { queue: name, from_seq: listing.queue.next_seq, filter, ..wire::Peek::default() };
+        visit.ask(op::Peek, &peek).await?;
     }
-    figures
+    let mut lists = Vec::new();
+    for state in current.map_or_else(|| listing.counts.occupied(listing.head), |state| vec![state]) {
+        let step = match state {
+            State::Delayed => messages::delayed(visit, listing).await?,
+            State::Waiting | State::Stored => messages::stored(visit, listing, state).await?,
+            State::InFlight | State::Retrying => messages::begun(visit, listing, state).await?,
+            State::Dead => {
+                lists.push(dead_letters::list(visit, listing).await?);
+                continue;
+            }
+        };
+        lists.push(messages::list(visit, listing, state, step).await);
+    }
+    lists.retain(|list| current.is_some() || !list.is_empty);
+    Ok(lists)
 }
 
-fn group(group: wire::GroupInfo, controls: &wire::Controls) -> GroupView {
-    let own = controls.groups.iter().find(|own| own.name == group.name).cloned().unwrap_or_default();
-    GroupView {
-        filter_counts: format!("{} filtered out, {} not evaluated and delivered", count(own.filtered), count(own.unevaluated)),
-        filter: own.filter,
-        ack_floor: count(group.ack_floor),
-        lag: count(group.lag),
-        in_flight: count(group.in_flight),
-        backing_off: count(group.backing_off),
-        blocked_keys: count(group.blocked_keys),
-        consumers: count(u64::from(group.consumers)),
-        name: group.name,
-    }
-}
-
-/// The explanation that the visitor has asked for. Without a question it explains what the groups wait for.
-async fn explained(visit: &mut Visit, queue: &str, question: &Question) -> Result<Vec<ExplanationView>, wire::Error> {
-    let which = question.which.trim();
-    let mut request = wire::Explain { queue: queue.to_owned(), ..wire::Explain::default() };
-    match question.about.as_str() {
-        _ if which.is_empty() => {}
-        "seq" => request.seq = Some(which.parse().map_err(|_| no_such("a position is a number", which))?),
-        "id" => request.id = parse_id(which).ok_or_else(|| no_such("a message id has 26 letters and digits", which))?,
-        // Keys may begin and end with spaces.
-        _ => request.ordering_key = question.which.clone(),
-    }
-    let explained = visit.try_ask(op::Explain, &request).await?;
-    let view = |explanation: wire::Explanation| ExplanationView { cause: explanation.cause, text: explanation.text };
-    Ok(explained.explanations.into_iter().map(view).collect())
-}
-
-/// The explanation for a queue that is empty because it is used for calls.
-fn of_calls(responders: Option<u64>) -> ExplanationView {
-    match responders.unwrap_or(0) {
-        0 => ExplanationView {
-            cause: "no-responder".to_owned(),
-            text: "Nobody answers calls: they are refused until a client serves the queue.".to_owned(),
-        },
-        responders => ExplanationView {
-            cause: "served".to_owned(),
-            text: format!("Calls are answered by {}.", counted(responders, "client", "clients")),
-        },
-    }
-}
-
-fn no_such(rule: &str, given: &str) -> wire::Error {
-    qwerq_proto::ErrorCode::InvalidArgument.with(format!("{rule}, and `{given}` is none"))
+/// `12 of 1,000`, or `12` without a limit.
+fn of_limit(value: u64, limit: Option<u64>, form: fn(u64) -> String) -> String {
+    limit.filter(|limit| *limit > 0).map_or_else(|| form(value), |limit| format!("{} of {}", form(value), form(limit)))
 }

@@ -1,8 +1,7 @@
 //! The top of every page about one queue: its name, its kind, its problems, and the links to its other pages.
 
-use qwerq_broker::quantity::count;
 use qwerq_broker::token::Right;
-use qwerq_proto::{name, wire};
+use qwerq_proto::{name, queue_option, wire};
 
 use crate::trouble::TroubleView;
 
@@ -12,15 +11,12 @@ use super::visit::Visit;
 /// A page of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tab {
-    Overview,
-    Lanes,
     Messages,
-    Delayed,
-    Publish,
-    DeadLetters,
-    Schedules,
+    Consumers,
     Contract,
     Options,
+    Schedules,
+    Publish,
 }
 
 /// A link to one of them.
@@ -28,8 +24,6 @@ pub(super) struct TabView {
     pub(super) text: &'static str,
     pub(super) href: String,
     pub(super) is_current: bool,
-    /// How many dead letters there are, if there are.
-    pub(super) count: Option<String>,
 }
 
 /// What queue_head.html prints.
@@ -40,14 +34,17 @@ pub(super) struct QueueHead {
     pub(super) is_stream: bool,
     pub(super) mode: String,
     pub(super) schema_mode: String,
-    pub(super) troubles: Vec<TroubleView>,
+    /// `None` on the pages of messages, of which the first describes them.
+    pub(super) troubles: Option<Vec<TroubleView>>,
     /// Who answers calls; `None`: nobody can call it.
     pub(super) responders: Option<u64>,
-    /// What waits for a group.
-    pub(super) backlog: u64,
     pub(super) tabs: Vec<TabView>,
+    /// The pages that add messages.
+    pub(super) buttons: Vec<TabView>,
     /// Dead letters of the queue.
     pub(super) dead: u64,
+    /// It names a dead letter queue, or is one. The figures do not tell whose dead letters such a queue has.
+    pub(super) shares_dead_letters: bool,
     /// Whether the visitor may change the queue with its dead letters, and its contract. Pages offer only the actions that are allowed.
     pub(super) may_manage: bool,
     pub(super) may_contract: bool,
@@ -61,37 +58,34 @@ impl QueueHead {
         let checked = visit.broker().check(&stats).into_iter().next().unwrap_or_default();
         let dead = checked.dead_letters;
         let options = queue.options.clone().unwrap_or_default();
+        let shares_dead_letters =
+            queue_option::dead_letter_queue(&options).is_some() || stats.first().is_some_and(|stats| stats.takes_dead_letters);
         let mode = options.mode.unwrap_or_default();
         let is_stream = mode == "stream";
         let here = |suffix: &str| format!("/queues/{}{suffix}", queue.name);
         let may = |right| visit.caller().who.may(right, &queue.name);
-        let all = [
-            (Tab::Overview, "Overview", here(""), true),
-            (Tab::Lanes, "Lanes", here("/lanes"), !is_dlq && !is_stream),
-            (Tab::Messages, "Messages", here("/messages"), true),
-            (Tab::Delayed, "Delayed", here("/delayed"), !is_dlq),
-            (Tab::Publish, "Publish", here("/publish"), !is_dlq && may(Right::Publish)),
-            (Tab::DeadLetters, "Dead letters", here("/dead-letters"), !is_dlq),
-            (Tab::Schedules, "Schedules", here("/schedules"), !is_dlq),
-            (Tab::Contract, "Contract", here("/contract"), !is_dlq),
-            (Tab::Options, "Options", here("/options"), may(Right::Manage)),
+        let link = |of: Tab, text, suffix, is_there: bool| is_there.then(|| TabView { text, href: here(suffix), is_current: of == tab });
+        let tabs = [
+            link(Tab::Messages, "Messages", "", true),
+            link(Tab::Consumers, "Consumers", "/consumers", true),
+            link(Tab::Contract, "Contract", "/contract", !is_dlq),
+            link(Tab::Options, "Options", "/options", may(Right::Manage)),
         ];
-        let tabs = all.into_iter().filter(|(.., is_there)| *is_there).map(|(of, text, href, _)| TabView {
-            text,
-            href,
-            is_current: of == tab,
-            count: (of == Tab::DeadLetters && dead > 0).then(|| count(dead)),
-        });
+        let buttons = [
+            link(Tab::Schedules, "Schedules", "/schedules", !is_dlq),
+            link(Tab::Publish, "Publish", "/publish", !is_dlq && may(Right::Publish)),
+        ];
         Ok(QueueHead {
             name: queue.name.clone(),
             up: if is_stream { ("/streams", "Streams") } else { ("/", "Queues") },
             is_stream,
             schema_mode: options.schema_mode.unwrap_or_default(),
-            troubles: checked.kinds().map(TroubleView::from).collect(),
+            troubles: (tab != Tab::Messages).then(|| checked.kinds().map(TroubleView::from).collect()),
             responders: checked.responders,
-            backlog: stats.first().map_or(0, |stats| stats.backlog),
-            tabs: tabs.collect(),
+            tabs: tabs.into_iter().flatten().collect(),
+            buttons: buttons.into_iter().flatten().collect(),
             dead,
+            shares_dead_letters,
             may_manage: may(Right::Manage),
             may_contract: may(Right::Contract),
             mode,

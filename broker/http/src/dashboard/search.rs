@@ -5,10 +5,13 @@
 
 use bytes::Bytes;
 use qwerq_broker::quantity::{count, counted};
+use qwerq_contracts::{Filter, Unknown};
 use qwerq_proto::{op, wire};
 
 use super::frame::ErrorPage;
 use super::message::{PageContracts, Readable, id_text, parse_id, searched};
+use super::state::State;
+use super::time::now_ms;
 use super::visit::Visit;
 
 /// The most messages in one request to the shard.
@@ -30,6 +33,7 @@ pub(super) struct Search {
     texts: Vec<String>,
     /// A message with this id is taken whatever else it has.
     id: Option<Bytes>,
+    filter: Option<Filter>,
 }
 
 /// What one request has found.
@@ -47,14 +51,14 @@ pub(super) struct Found {
 /// How far a search has come: what progress.html prints.
 #[derive(Default)]
 pub(super) struct Progress {
+    /// The name of the list that gets the hits.
+    pub(super) list: &'static str,
     pub(super) looked_at: u64,
     /// The number of all messages.
     pub(super) total: u64,
     pub(super) words: String,
     /// Where the search continues. Empty: it is done.
     pub(super) next: String,
-    /// The text of the link to it.
-    pub(super) further: &'static str,
     /// How many messages an expression could not be evaluated on, and why not on the first.
     pub(super) unevaluated: u64,
     pub(super) reason: String,
@@ -62,8 +66,15 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(found: usize, looked_at: u64, total: u64, next: String) -> Progress {
+        // Messages may have come or gone since they were counted.
+        let total = if next.is_empty() { looked_at } else { total.max(looked_at) };
         let words = format!("{} found, {} of {} looked at", count(found as u64), count(looked_at), counted(total, "message", "messages"));
-        Progress { looked_at, total, words, next, further: "Search further", ..Progress::default() }
+        Progress { looked_at, total, words, next, list: "hits", ..Progress::default() }
+    }
+
+    pub(super) fn of_list(state: State, found: usize, searched: wire::Searched, total: u64, next: String) -> Progress {
+        let wire::Searched { read, unevaluated, reason, .. } = searched;
+        Progress { list: state.words().name, unevaluated, reason, ..Progress::new(found, read, total, next) }
     }
 
     /// The value of the bar.
@@ -101,12 +112,49 @@ impl Search {
         let mut texts = vec![plain(text), plain(&escaped[1..escaped.len() - 1])];
         texts.dedup();
         texts.retain(|text| !text.is_empty());
-        Search { key: key.to_owned(), texts, id: None }
+        Search { key: key.to_owned(), texts, id: None, filter: None }
     }
 
     /// For text that is an ordering key or a message id.
     pub(super) fn key_or_id(text: &str) -> Search {
-        Search { key: text.to_owned(), texts: Vec::new(), id: parse_id(text.trim()) }
+        Search { key: text.to_owned(), texts: Vec::new(), id: parse_id(text.trim()), filter: None }
+    }
+
+    pub(super) fn with_filter(self, filter: Filter) -> Search {
+        Search { filter: Some(filter), ..self }
+    }
+
+    /// For each message whether it is a hit. Those that the filter cannot evaluate are none, and are counted in `searched`.
+    pub(super) async fn verdicts(
+        &self,
+        visit: &mut Visit,
+        contracts: &mut PageContracts,
+        messages: Vec<wire::Delivered>,
+        searched: &mut wire::Searched,
+    ) -> Vec<bool> {
+        let mut readable = Vec::with_capacity(messages.len());
+        for message in messages {
+            let version = contracts.version(visit, message.schema_version).await.cloned();
+            readable.push((message, version));
+        }
+        let search = self.clone();
+        let judge = move || readable.iter().map(|(message, version)| search.judge(message, version.as_ref())).collect::<Vec<_>>();
+        let verdicts = tokio::task::spawn_blocking(judge).await.expect("a search does not panic, and nobody aborts it");
+        let mut unevaluated = |reason| {
+            add(searched, Some(wire::Searched { unevaluated: 1, reason, ..wire::Searched::default() }));
+            false
+        };
+        verdicts.into_iter().map(|verdict| verdict.unwrap_or_else(&mut unevaluated)).collect()
+    }
+
+    fn judge(&self, message: &wire::Delivered, readable: Option<&Readable>) -> Result<bool, String> {
+        let Some(filter) = &self.filter else { return Ok(self.takes(message, readable)) };
+        // A payload that no version has accepted may be anything.
+        if let Some(active) = readable.filter(|_| message.schema_version == 0) {
+            let checked = active.version.contract.validate(&message.payload, Unknown::Accept);
+            checked.map_err(|violation| format!("the payload breaks the contract: {}", violation.message))?;
+        }
+        filter.matches(&message.payload, now_ms()).map_err(|error| error.to_string())
     }
 
     pub(super) fn takes(&self, message: &wire::Delivered, readable: Option<&Readable>) -> bool {
@@ -157,7 +205,8 @@ pub(super) async fn back(
         };
         found.bytes += window_bytes;
         let seqs: Vec<u64> = window.iter().map(|message| message.seq).collect();
-        found.messages.extend(chosen(visit, &mut contracts, search, window).await);
+        let taken = search.verdicts(visit, &mut contracts, window.clone(), &mut wire::Searched::default()).await;
+        found.messages.extend(window.into_iter().zip(taken).rev().filter_map(|(message, is_taken)| is_taken.then_some(message)));
         end = start;
         if found.messages.len() > rows {
             found.messages.truncate(rows);
@@ -186,21 +235,6 @@ pub(super) async fn peek(visit: &mut Visit, queue: &str, from_seq: u64, max: u32
     let peek = wire::Peek { queue: queue.to_owned(), from_seq, max, ..wire::Peek::default() };
     let peeked = visit.ask(op::Peek, &peek).await?;
     Ok(peeked.messages)
-}
-
-/// The messages that match, newest first.
-async fn chosen(visit: &mut Visit, contracts: &mut PageContracts, search: &Search, messages: Vec<wire::Delivered>) -> Vec<wire::Delivered> {
-    let mut readable = Vec::with_capacity(messages.len());
-    for message in messages {
-        let version = contracts.version(visit, message.schema_version).await.cloned();
-        readable.push((message, version));
-    }
-    let search = search.clone();
-    let choose = move || {
-        let taken = readable.into_iter().rev().filter(|(message, version)| search.takes(message, version.as_ref()));
-        taken.map(|(message, _)| message).collect()
-    };
-    tokio::task::spawn_blocking(choose).await.expect("a search does not panic, and nobody aborts it")
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The troubles that STATUS names, as `troubles.html` prints them: the broker's sentences, and a button for each remedy.
+//! The troubles that STATUS names, as `troubles.html` prints them: a title, its cause, and one main button. A menu has the other remedies.
 //!
 //! The broker decides what is wrong and what helps. This module only knows which request or page does the same as a command.
 
-use qwerq_broker::quantity::{age, bytes, count, counted};
+use qwerq_broker::quantity::{bytes, count, counted};
 use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
 use qwerq_proto::wire;
@@ -25,12 +25,14 @@ pub(super) struct TroubleRow {
     pub(super) kind: String,
     pub(super) severity: String,
     pub(super) queue: String,
-    pub(super) phrases: Vec<wire::Phrase>,
+    pub(super) title: Vec<wire::Phrase>,
+    pub(super) cause: Vec<wire::Phrase>,
     pub(super) since: Time,
-    pub(super) age: String,
     /// That of the first remedy.
     pub(super) command: String,
-    pub(super) actions: Vec<Action>,
+    /// The first remedy that the visitor may apply, unless it is destructive.
+    pub(super) main: Option<Action>,
+    pub(super) others: Vec<Action>,
 }
 
 impl StatusView {
@@ -40,15 +42,18 @@ impl StatusView {
             let mut actions: Vec<_> =
                 trouble.remedies.iter().filter_map(|remedy| action(&trouble, remedy, status.at_ms, may_manage)).collect();
             actions.dedup_by(|later, first| !later.href.is_empty() && later.href == first.href);
+            let main = actions.iter().position(|action| !action.is_destructive).map(|at| actions.remove(at));
+            let (title, cause) = split(trouble.phrases);
             TroubleRow {
-                actions,
+                title,
+                cause,
+                main,
+                others: actions,
                 command: trouble.remedies.first().map(|remedy| remedy.command.clone()).unwrap_or_default(),
-                since: Time::short(trouble.since_ms()),
-                age: age(status.at_ms.saturating_sub(trouble.since_ms())),
+                since: Time::short(trouble.since_ms.unwrap_or(0)),
                 kind: trouble.kind,
                 severity: trouble.severity,
                 queue: trouble.queue,
-                phrases: trouble.phrases,
             }
         };
         let all = counted(status.queues, "queue or stream", "queues and streams");
@@ -67,6 +72,19 @@ impl StatusView {
     pub(super) fn rest(&self) -> u64 {
         self.total.saturating_sub(self.troubles.len() as u64)
     }
+}
+
+/// The title of a trouble without its punctuation, and the cause as sentences of their own.
+fn split(mut title: Vec<wire::Phrase>) -> (Vec<wire::Phrase>, Vec<wire::Phrase>) {
+    let end = title.iter().position(|phrase| phrase.style == "title-end").unwrap_or(title.len());
+    let mut cause: Vec<_> = title.drain(end..).skip(1).collect();
+    if let Some(last) = title.last_mut().filter(|last| last.style.is_empty() && last.text.ends_with('.')) {
+        last.text.pop();
+    }
+    if let Some(letter) = cause.first_mut().filter(|first| first.style.is_empty()).and_then(|first| first.text.get_mut(..1)) {
+        letter.make_ascii_uppercase();
+    }
+    (title, cause)
 }
 
 fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
@@ -97,16 +115,15 @@ fn action(trouble: &wire::Trouble, remedy: &wire::Remedy, now_ms: u64, may_manag
         ("queue", "create") if may_manage => link("/new".to_owned()),
         _ if queue.is_empty() || trouble.details.get("exists").is_some_and(|exists| exists == "false") => None,
         ("message", "show") => page(&format!("/message?seq={}", seq?)),
-        ("message", "list") => page(&format!("?state={}#unsettled", given("state").unwrap_or_default())),
+        ("message", "list") => page(&format!("?state={}", given("state").unwrap_or_default())),
         ("queue", "refusals") => page("#refusals"),
-        ("dlq", "list") => page("/dead-letters"),
-        ("peek", _) => page("/messages"),
+        ("dlq", "list") => page("?state=dead"),
+        ("peek", _) => page("?state=waiting"),
         ("schema", _) => page("/contract"),
         ("schedule", _) => page("/schedules"),
         ("lane", "list" | "update") => page("/lanes"),
-        ("explain", _) => page("#explain-title"),
-        ("consume", _) => page("#consumers"),
-        ("queue" | "group", "info" | "list") => page("#consumers"),
+        ("explain", _) => page("/consumers#explain-title"),
+        ("consume", _) | ("queue" | "group", "info" | "list") => page("/consumers"),
         _ if !may_manage => None,
         ("message", verb) => Some(Action::on_message(verb, queue, group, seq?)),
         ("dlq", "redrive") => {
@@ -115,12 +132,12 @@ fn action(trouble: &wire::Trouble, remedy: &wire::Remedy, now_ms: u64, may_manag
                 object([("group", given("group")), ("reason", given("reason")), ("error", given("error")), ("until", Some(&*until))]);
             post("/dlq/redrive", body, format!("This sends these dead letters of {queue} back to the groups that gave them up."), "")
         }
-        ("dlq", _) => page("/dead-letters"),
+        ("dlq", _) => page("?state=dead"),
         ("queue", "resume") => resume("/resume", object([])),
         ("group", "resume") => resume(&format!("/groups/{group}/resume"), object([])),
         ("lane", "resume") => resume("/lanes/resume", object([("lane", given("lane")), ("group", given("group"))])),
         ("group", "update") => page(&format!("/group-options?group={group}")),
-        ("group", _) => page("#manage-title"),
+        ("group", _) => page("/consumers#manage-title").map(|action| Action { is_destructive: remedy.action == "group-delete", ..action }),
         ("queue", _) => page("/options"),
         _ => None,
     };

@@ -1,4 +1,4 @@
-//! All streams: what they keep, and how far behind their groups are.
+//! All streams: what they keep, and the backlog of their groups.
 
 use askama::Template;
 use axum::response::Response;
@@ -32,7 +32,7 @@ struct Row {
     bytes: String,
     kept: String,
     groups: String,
-    lag: String,
+    backlog: String,
     trend: String,
 }
 
@@ -78,7 +78,7 @@ fn row(stream: wire::QueueInfo, trend: String) -> Row {
         bytes: bytes(stream.bytes),
         kept: kept(&stream.options.unwrap_or_default()),
         groups: count(stream.groups.len() as u64),
-        lag: count(stream.groups.iter().map(|group| group.lag).max().unwrap_or(0)),
+        backlog: count(stream.groups.iter().map(|group| group.lag).max().unwrap_or(0)),
         name: stream.name,
     }
 }

@@ -1,9 +1,15 @@
 //! A point in time on a page. The server writes UTC, and `assets/times.js` shows it in the browser's zone, with UTC on hover.
 
 use std::fmt;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use askama::filters::HtmlSafe;
 use qwerq_broker::timestamp;
+
+/// Milliseconds since 1970.
+pub(super) fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
 
 /// It prints a `<time>` element, or nothing for 0, which means that there is no time.
 #[derive(Debug, Clone, Copy, Default)]
@@ -26,6 +32,11 @@ impl Time {
     /// From RFC 3339. Other text is no time.
     pub(super) fn parse(text: &str) -> Time {
         Time::at(timestamp::parse_ms(text).unwrap_or(0))
+    }
+
+    /// The same time, to the minute.
+    pub(super) fn shortened(self) -> Time {
+        Time::short(self.ms)
     }
 
     pub(super) fn is_known(self) -> bool {

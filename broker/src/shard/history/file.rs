@@ -4,10 +4,13 @@
 //! little-endian:
 //!
 //! ```text
-//! file    "QWERQHIS", version: u32, the broker's series, count: u32, (queue id: u32, series)*, count: u32, mark*, CRC-32C of all that: u32
+//! file    "QWERQHIS", version: u32, the broker's series, count: u32, (queue id: u32, series)*, count: u32, mark*, CRC-32C of all that: u32, times?
 //! series  created at: u64, the hour, the week; each is: first step: u64, count: u32, (backlog, wait, published, acked, failed: u32)*
 //! mark    at: u64, kind: u32, queue id: u64 (all ones: none), client: u32, more: u32, length: u32, text
+//! times   for each step above its handler_ms: u32, CRC-32C of the whole file: u32
 //! ```
+//!
+//! Older versions neither write nor read the times.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
@@ -25,6 +28,9 @@ pub(super) const NAME: &str = "history";
 
 const MAGIC: [u8; 8] = *b"QWERQHIS";
 const VERSION: u32 = 1;
+
+/// A step within a series.
+const STEP_BYTES: usize = 5 * size_of::<u32>();
 
 /// The history of a shard that has ended.
 pub(crate) struct Unsaved {
@@ -77,6 +83,13 @@ pub(super) fn write(history: &History, file: impl Write) -> io::Result<()> {
     file.write_all(&out)?;
     let checksum = file.crc32c();
     file.write_all(&checksum.to_le_bytes())?;
+    for series in [&history.broker].into_iter().chain(history.queues.values()) {
+        out.clear();
+        series.hour.steps.iter().chain(&series.week.steps).for_each(|step| out.put_u32_le(step.handler_ms));
+        file.write_all(&out)?;
+    }
+    let checksum = file.crc32c();
+    file.write_all(&checksum.to_le_bytes())?;
     file.flush()
 }
 
@@ -89,7 +102,7 @@ fn put_series(out: &mut Vec<u8>, series: &Series) {
     for ring in [&series.hour, &series.week] {
         out.put_u64_le(ring.first);
         put_count(out, ring.steps.len());
-        for &Step { backlog, wait, published, acked, failed } in &ring.steps {
+        for &Step { backlog, wait, published, acked, failed, .. } in &ring.steps {
             [backlog, wait, published, acked, failed].into_iter().for_each(|figure| out.put_u32_le(figure));
         }
     }
@@ -113,15 +126,18 @@ pub(super) fn read(file: impl Read) -> io::Result<History> {
     if input.u32()? != VERSION {
         return Err(io::Error::other("a newer version of the broker has written it"));
     }
-    let mut history = History { broker: input.series()?, ..History::default() };
+    let (mut history, mut queues) = (History { broker: input.series()?, ..History::default() }, Vec::new());
     for _ in 0..input.count(QUEUES_MAX)? {
-        history.queues.insert(QueueId(input.u32()?), input.series()?);
+        queues.push((QueueId(input.u32()?), input.series()?));
     }
     for _ in 0..input.count(MARKS_MAX)? {
         history.marks.0.push(input.mark()?);
     }
-    let checksum = input.0.crc32c();
-    if input.u32()? == checksum { Ok(history) } else { Err(damaged()) }
+    input.checksum()?;
+    let series = [&mut history.broker].into_iter().chain(queues.iter_mut().map(|(_, series)| series));
+    input.handler_times(series.flat_map(|series| series.hour.steps.iter_mut().chain(&mut series.week.steps)).collect())?;
+    history.queues.extend(queues);
+    Ok(history)
 }
 
 fn damaged() -> io::Error {
@@ -148,6 +164,22 @@ impl<R: Read> Input<R> {
         usize::try_from(self.u32()?).ok().filter(|count| *count <= max).ok_or_else(damaged)
     }
 
+    fn checksum(&mut self) -> io::Result<()> {
+        let checksum = self.0.crc32c();
+        if self.u32()? == checksum { Ok(()) } else { Err(damaged()) }
+    }
+
+    fn handler_times(&mut self, steps: Vec<&mut Step>) -> io::Result<()> {
+        let mut times = Vec::new();
+        if self.0.by_ref().take((steps.len() * size_of::<u32>()) as u64).read_to_end(&mut times)? == 0 {
+            return Ok(());
+        }
+        for (step, mut time) in steps.into_iter().zip(times.chunks_exact(size_of::<u32>())) {
+            step.handler_ms = time.get_u32_le();
+        }
+        self.checksum()
+    }
+
     fn series(&mut self) -> io::Result<Series> {
         Ok(Series { created_at: self.u64()?, hour: self.ring(HOUR)?, week: self.ring(WEEK)?, last: Step::default() })
     }
@@ -156,9 +188,9 @@ impl<R: Read> Input<R> {
         let (first, count) = (self.u64()?, self.count(scale.places())?);
         let step = |mut bytes: &[u8]| {
             let [backlog, wait, published, acked, failed] = std::array::from_fn(|_| bytes.get_u32_le());
-            Step { backlog, wait, published, acked, failed }
+            Step { backlog, wait, published, acked, failed, handler_ms: 0 }
         };
-        Ok(Ring { first, steps: self.bytes(count * size_of::<Step>())?.chunks_exact(size_of::<Step>()).map(step).collect() })
+        Ok(Ring { first, steps: self.bytes(count * STEP_BYTES)?.chunks_exact(STEP_BYTES).map(step).collect() })
     }
 
     fn mark(&mut self) -> io::Result<Mark> {

@@ -25,7 +25,7 @@ use series::Series;
 const QUEUES_MAX: usize = 500;
 
 /// What the history takes at most, in memory and in its file.
-const BYTES_MAX: usize = 16_000_000;
+const BYTES_MAX: usize = 20_000_000;
 
 /// A hash table has up to twice as many places as entries.
 const TABLE_BYTES_MAX: usize = 2 * QUEUES_MAX.next_power_of_two() * (size_of::<(QueueId, Series)>() + 1);

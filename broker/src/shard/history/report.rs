@@ -52,6 +52,7 @@ impl Shard {
             published: step.published.into(),
             acked: step.acked.into(),
             failed: step.failed.into(),
+            handler_ms: step.mean_handler_ms(),
         });
         let marks = history.marks.0.iter().filter(|mark| mark.at + span_ms >= now).filter_map(|mark| {
             let queue = mark.queue.map_or(Some(""), |id| shown(id).map(|queue| &*queue.name))?;

@@ -65,7 +65,7 @@ struct Pass {
 #[derive(Default)]
 struct Known {
     /// The counters at the last sample.
-    counted: [u64; 3],
+    counted: [u64; 4],
     claim: Claim,
 }
 
@@ -74,7 +74,7 @@ impl Recorder {
     pub(in crate::shard) fn load(data_dir: &Path) -> Recorder {
         let path = data_dir.join(file::NAME);
         let history = file::load(&path);
-        let queues = history.queues.iter().map(|(queue, series)| (*queue, Known { counted: [0; 3], claim: Claim::of(series) })).collect();
+        let queues = history.queues.iter().map(|(queue, series)| (*queue, Known { counted: [0; 4], claim: Claim::of(series) })).collect();
         Recorder { history, file: Some(path), queues, ..Recorder::default() }
     }
 
@@ -180,8 +180,8 @@ impl Shard {
             let (figures, wait_ms) = (self.figures(queue, false), self.oldest_wait_ms(queue, now));
             let severity = pass.surroundings.as_ref().map_or(Severity::None, |surroundings| self.severity(queue, &figures, surroundings));
             let known = self.history.queues.entry(queue.id).or_default();
-            let counters = [figures.activity.published, figures.activity.acked, figures.activity.failed];
-            let counts = [0, 1, 2].map(|at| counters[at].saturating_sub(known.counted[at]));
+            let counters = [figures.activity.published, figures.activity.acked, figures.activity.failed, figures.handler_ms];
+            let counts = [0, 1, 2, 3].map(|at| counters[at].saturating_sub(known.counted[at]));
             let backlog = if figures.is_stream { figures.backlog } else { figures.backlog.saturating_sub(figures.delayed) };
             let sample = Step::new(backlog, wait_ms, counts);
             known.counted = counters;

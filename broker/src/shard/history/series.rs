@@ -48,15 +48,24 @@ pub(super) struct Step {
     pub(super) published: u32,
     pub(super) acked: u32,
     pub(super) failed: u32,
+    /// The sum of the times that handlers took for the attempts that ended.
+    pub(super) handler_ms: u32,
 }
 
 impl Step {
     /// The place of a step that has no figures.
-    const GAP: Step = Step { backlog: u32::MAX, wait: 0, published: 0, acked: 0, failed: 0 };
+    const GAP: Step = Step { backlog: u32::MAX, wait: 0, published: 0, acked: 0, failed: 0, handler_ms: 0 };
 
-    pub(super) fn new(backlog: u64, wait_ms: Option<u64>, [published, acked, failed]: [u64; 3]) -> Step {
+    pub(super) fn new(backlog: u64, wait_ms: Option<u64>, [published, acked, failed, handler_ms]: [u64; 4]) -> Step {
         let wait = wait_ms.map_or(0, |ms| (ms / WAIT_UNIT_MS).max(1));
-        Step { backlog: fit(backlog), wait: fit(wait), published: fit(published), acked: fit(acked), failed: fit(failed) }
+        Step {
+            backlog: fit(backlog),
+            wait: fit(wait),
+            published: fit(published),
+            acked: fit(acked),
+            failed: fit(failed),
+            handler_ms: fit(handler_ms),
+        }
     }
 
     pub(super) fn wait_ms(self) -> u64 {
@@ -65,6 +74,11 @@ impl Step {
 
     pub(super) fn counts(self) -> [u64; 3] {
         [self.published, self.acked, self.failed].map(u64::from)
+    }
+
+    /// `None`: no attempt has ended.
+    pub(super) fn mean_handler_ms(self) -> Option<u64> {
+        u64::from(self.handler_ms).checked_div(u64::from(self.acked) + u64::from(self.failed))
     }
 
     /// Together with another queue at the same time.
@@ -80,12 +94,13 @@ impl Step {
             published: self.published.saturating_add(later.published),
             acked: self.acked.saturating_add(later.acked),
             failed: self.failed.saturating_add(later.failed),
+            handler_ms: self.handler_ms.saturating_add(later.handler_ms),
         }
     }
 
     /// The figures so many steps later, if nothing happens.
     fn after_idle(self, steps: u64) -> Step {
-        Step::new(self.backlog.into(), (self.wait > 0).then(|| self.wait_ms() + steps * STEP_MS), [0; 3])
+        Step::new(self.backlog.into(), (self.wait > 0).then(|| self.wait_ms() + steps * STEP_MS), [0; 4])
     }
 }
 

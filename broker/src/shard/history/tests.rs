@@ -139,7 +139,7 @@ fn history_of(queues: usize, steps: u64) -> History {
     let series = || {
         let mut series = Series::default();
         for number in [7, 9] {
-            series.add(number, Step::new(number, Some(20), [1, 2, 3]));
+            series.add(number, Step::new(number, Some(20), [1, 2, 3, 4]));
         }
         series.add_idle(9, 10 + steps);
         Series { last: Step::default(), ..series }
@@ -162,10 +162,14 @@ fn the_largest_history_fits_its_bound_and_its_file() {
 #[test]
 fn any_cut_and_any_changed_byte_of_the_file_is_noticed() {
     let mut bytes = Vec::new();
-    file::write(&history_of(1, 1), &mut bytes).expect("memory takes all");
+    let history = history_of(1, 1);
+    file::write(&history, &mut bytes).expect("memory takes all");
+    // The file of an older version ends before the times of the handlers.
+    let older = bytes.len() - 4 * (2 * (history.broker.hour.steps.len() + history.broker.week.steps.len()) + 1);
+    assert_eq!(file::read(&bytes[..older]).expect("it is sound").broker.hour.steps[0], Step::new(7, Some(20), [1, 2, 3, 0]));
     for at in 0..bytes.len() {
         let mut changed = bytes.clone();
         changed[at] ^= 0x81;
-        assert!(file::read(&bytes[..at]).is_err() && file::read(&changed[..]).is_err(), "byte {at}");
+        assert!((at == older || file::read(&bytes[..at]).is_err()) && file::read(&changed[..]).is_err(), "byte {at}");
     }
 }

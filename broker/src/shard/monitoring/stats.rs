@@ -96,6 +96,7 @@ impl Shard {
             figures.consumers += of_group.consumers;
             figures.settlements += of_group.settlements;
             figures.settlement_ms += of_group.settlement_ms;
+            figures.handler_ms += of_group.handler_ms;
             figures.symptoms.extend(self.leader.dispatch.symptoms(queue, group, now).into_iter().map(|symptom| (group.id, symptom)));
             figures.behind_ms = figures.behind_ms.max(of_group.behind_ms());
             figures.paused_groups += u64::from(of_group.is_paused);
@@ -163,6 +164,7 @@ impl Shard {
             limits: queue.rules(group).limits(),
             settlements: stats.settlements,
             settlement_ms: stats.settlement_ms,
+            handler_ms: stats.handler_ms,
             filtered: group.filter().map(|filter| filter.filtered),
         }
     }

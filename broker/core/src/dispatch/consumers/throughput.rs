@@ -47,9 +47,9 @@ pub(crate) struct Throughput {
 }
 
 impl Throughput {
-    /// Counts a settlement of a consumer that worked on `at_once` messages.
+    /// Counts a settlement of a consumer that worked on `at_once` messages. Returns the time of its handler.
     #[inline]
-    pub(crate) fn note(&mut self, granted_at: Millis, now: Millis, at_once: u32) {
+    pub(crate) fn note(&mut self, granted_at: Millis, now: Millis, at_once: u32) -> u64 {
         // The broker does not see when a handler begins. The time since the last settlement went into all messages in progress.
         let began = granted_at.max(self.last_at);
         if self.current.count == 0 || now >= self.current.since + PERIOD_MS {
@@ -57,8 +57,10 @@ impl Throughput {
         }
         self.current.count += 1;
         self.current.held_ms += now.saturating_sub(granted_at);
-        self.current.worked_ms += now.saturating_sub(began) * u64::from(at_once);
+        let worked_ms = now.saturating_sub(began) * u64::from(at_once);
+        self.current.worked_ms += worked_ms;
         self.last_at = now;
+        worked_ms
     }
 
     pub(crate) fn recent(&self) -> Settlements {
@@ -78,6 +80,7 @@ pub(crate) struct GroupThroughput {
     pub(crate) throughput: Throughput,
     pub(crate) count: u64,
     pub(crate) held_ms: u64,
+    pub(crate) worked_ms: u64,
     /// The longest time until an ack since `longest_since`, and in the time before.
     longest_ms: [u64; 2],
     longest_since: Millis,

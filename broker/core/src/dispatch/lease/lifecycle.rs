@@ -87,7 +87,8 @@ impl Leases {
             subscription.reserved &= !was_alone;
             subscription.is_stalled &= !lease.settling;
             if lease.settling {
-                subscription.throughput.note(lease.granted_at, self.applied_at, subscription.in_flight.min(subscription.concurrency));
+                let at_once = subscription.in_flight.min(subscription.concurrency);
+                live.settled.worked_ms += subscription.throughput.note(lease.granted_at, self.applied_at, at_once);
             }
             if let Some(window) = &mut subscription.window {
                 window.open(lease.settling.then_some(self.applied_at));
@@ -97,6 +98,9 @@ impl Leases {
             self.move_up(&mut subscription.starts, counter, &lease, link);
             live.offer(key, subscription);
         } else if let Some(subscription) = closed.get_mut(&(key, serial)) {
+            if lease.settling {
+                live.settled.worked_ms += self.applied_at.saturating_sub(lease.granted_at);
+            }
             subscription.free(&lease);
             self.leave(&mut subscription.leases, link);
             self.move_up(&mut subscription.starts, counter, &lease, link);

@@ -5,7 +5,7 @@ use qwerq_core::stored::Fields;
 use qwerq_core::{Group, GroupId, Queue, QueueId, Seq, Space};
 
 use super::arrival;
-use crate::quantity::{age, count, counted};
+use crate::quantity::{age, counted};
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::admin::clients::seen::Role;
@@ -27,10 +27,10 @@ impl Admin<'_> {
             SymptomKind::NoConsumer { waiting } => self.no_consumer(report, queue, group, waiting, age_ms),
             SymptomKind::Hanging { seq } => self.hanging(report, queue, group, (seq, &ordering_key), age_ms),
             SymptomKind::BlockedKeys { seq, behind, keys } => {
-                report.text(" has its key ").name(&ordering_key).text(" stuck for ").figure(age(age_ms));
-                report.text(format!(", with {} behind it: ", counted(behind, "message", "messages")));
+                report.text(" has its key ").name(&ordering_key).text(" stuck for ").figure(age(age_ms)).end_title(": ");
                 report.detail("key", &ordering_key).detail("behind", behind).detail("keys", keys);
                 self.failure(report, queue, group, seq);
+                report.text(format!(" {} for it.", counted(behind, "message waits", "messages wait")));
                 if keys > 1 {
                     report.text(format!(" {} stuck too.", counted(keys - 1, "more key is", "more keys are")));
                     report.remedy(remedy::messages("retrying", &queue.name, &group.name));
@@ -38,7 +38,7 @@ impl Admin<'_> {
             }
             SymptomKind::Failing { seq } => {
                 let failed = group.attempts().values().filter(|tried| tried.ended > 0 && !tried.snoozed).count() as u64;
-                report.text(" has retried a message for ").figure(age(age_ms)).text(": ");
+                report.text(" has retried a message for ").figure(age(age_ms)).end_title(": ");
                 self.failure(report, queue, group, seq);
                 if failed > 1 {
                     report.text(format!(" {} failed too.", counted(failed - 1, "more message has", "more messages have")));
@@ -48,7 +48,7 @@ impl Admin<'_> {
             SymptomKind::Late => self.late(report, queue, group, age_ms),
             SymptomKind::AtLimit => {
                 let obstacle = head.map_or(Obstacle::Ready, |head| head.obstacle);
-                at_limit(report.text(" is ").figure(format!("{} late", age(age_ms))), queue, group, obstacle, &lane);
+                at_limit(report.text(" has a backlog of ").figure(age(age_ms)).end_title(": "), queue, group, obstacle, &lane);
             }
         }
         Ok(())
@@ -64,19 +64,21 @@ impl Admin<'_> {
     }
 
     fn no_consumer(&self, report: &mut Report, queue: &Queue, group: &Group, waiting: u64, age_ms: u64) {
-        report
-            .text(" has had no consumer for ")
-            .figure(age(age_ms))
-            .text(format!(": {}", counted(waiting, "message waits", "messages wait")));
-        if let Some(oldest) = arrival(queue, group.ack_floor()).filter(|_| waiting > 1) {
-            report.text(format!(", the oldest for {}", age(self.ago_ms(oldest))));
+        report.text(" has had no consumer for ").figure(age(age_ms)).end_title(": ").text(counted(
+            waiting,
+            "message waits",
+            "messages wait",
+        ));
+        let oldest = arrival(queue, group.ack_floor()).map(|oldest| age(self.ago_ms(oldest)));
+        if let Some(oldest) = oldest.filter(|oldest| waiting > 1 && *oldest != age(age_ms)) {
+            report.text(format!(", the oldest for {oldest}"));
         }
         let connected =
             self.dispatch().last_consumer(GroupKey { queue: queue.id, group: group.id }).and_then(|last| self.client_name(last));
         let gone = || self.own().clients.last_gone(queue.id, &Role::Consume(group.name.clone())).map(|(name, _)| name);
         match (connected, connected.or_else(gone)) {
-            (Some(_), Some(last)) => report.text(". The last one was ").client(last).text(", which is still connected."),
-            (None, Some(last)) => report.text(". The last one was ").client(last).text("; start it again."),
+            (Some(_), Some(last)) => report.text(". The last consumer was ").client(last).text(", which is still connected."),
+            (None, Some(last)) => report.text(". The last consumer was ").client(last).text("; start it again."),
             (_, None) => report.text(". The broker knows of none so far; start one."),
         };
         report.detail("waiting", waiting).remedy(remedy::peek(&queue.name)).remedy(remedy::delete_group(&queue.name, &group.name));
@@ -84,7 +86,7 @@ impl Admin<'_> {
 
     fn hanging(&self, report: &mut Report, queue: &Queue, group: &Group, (seq, key): (Seq, &str), age_ms: u64) {
         let holding = self.dispatch().holding(GroupKey { queue: queue.id, group: group.id }, seq);
-        report.text(" has a handler that hangs: ").client(holding.map_or("", |holding| self.holder_name(&holding)));
+        report.text(" has a handler that hangs").end_title(": ").client(holding.map_or("", |holding| self.holder_name(&holding)));
         report.at(holding.map_or("", |holding| self.client_address(holding.session)));
         report.text(format!(" has held message {seq}"));
         if !key.is_empty() {
@@ -94,7 +96,7 @@ impl Admin<'_> {
         let behind = self.dispatch().waiting_behind(GroupKey { queue: queue.id, group: group.id }, seq);
         if behind > 0 {
             report
-                .text(format!(" {} behind it in that consumer.", counted(behind, "message waits", "messages wait")))
+                .text(format!(" {} for it in that consumer.", counted(behind, "message waits", "messages wait")))
                 .detail("behind", behind);
         }
         report.text(" Restart that consumer, or take the message from it.");
@@ -106,13 +108,10 @@ impl Admin<'_> {
 
     /// Ends a sentence with how a message has failed, and adds what can be done with it.
     fn failure(&self, report: &mut Report, queue: &Queue, group: &Group, seq: Seq) {
-        let times = match group.attempts().get(&seq).map_or(1, |tried| tried.ended) {
-            1 => "once".to_owned(),
-            times => format!("{} times", count(times.into())),
-        };
-        report.text(format!("message {seq} has failed {times}")).detail("seq", seq);
+        let attempts = group.attempts().get(&seq).map_or(1, |tried| tried.ended);
+        report.text(format!("message {seq} has failed {}", counted(attempts.into(), "attempt", "attempts"))).detail("seq", seq);
         if let Some(last) = self.own().failed_attempts.of(GroupKey { queue: queue.id, group: group.id }, seq).last() {
-            report.text(if times == "once" { " in " } else { ", last in " }).client(&last.consumer);
+            report.text(if attempts == 1 { " in " } else { ", the last in " }).client(&last.consumer);
             match (last.how.as_str(), last.error.as_str()) {
                 ("timeout", "") => report.text(", whose lease expired"),
                 ("disconnect", "") => report.text(", whose connection ended"),
@@ -141,9 +140,9 @@ fn at_limit(report: &mut Report, queue: &Queue, group: &Group, obstacle: Obstacl
         _ => (Scope::Group, "is held back by its limits".to_owned()),
     };
     match scope {
-        Scope::Queue | Scope::Group => report.text(": the group"),
-        Scope::Lane | Scope::LaneOfQueue if lane.is_empty() => report.text(": the unnamed lane"),
-        Scope::Lane | Scope::LaneOfQueue => report.text(": the lane ").name(lane).detail("lane", lane),
+        Scope::Queue | Scope::Group => report.text("the group"),
+        Scope::Lane | Scope::LaneOfQueue if lane.is_empty() => report.text("the unnamed lane"),
+        Scope::Lane | Scope::LaneOfQueue => report.text("the lane ").name(lane).detail("lane", lane),
     };
     report.text(format!(" {limit}."));
     if let Some(remedy) = remedy::of_obstacle(&obstacle, &queue.name, &group.name, group.ack_floor(), lane) {

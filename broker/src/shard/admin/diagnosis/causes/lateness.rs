@@ -1,4 +1,4 @@
-//! Why a group is late: whether its backlog grows, how long its consumers take for a message, and how many of them it needs.
+//! Why a group has a backlog: whether it grows, how long its consumers take for a message, and how many of them it needs.
 
 use qwerq_core::dispatch::{Consumer, GroupKey};
 use qwerq_core::{Group, Queue};
@@ -16,12 +16,12 @@ impl Admin<'_> {
         let arrived = queue.messages().first_since(settled.since).map_or(0, |first| queue.next_seq() - first);
         // The broker does not know how many of the new messages are for a group with a filter.
         let has_trend = settled.count > 0 && group.filter().is_none();
-        report.text(" is ").figure(format!("{} late", age(age_ms))).detail("waiting", queue.lag(group));
+        report.text(" has a backlog of ").figure(age(age_ms)).detail("waiting", queue.lag(group));
         if has_trend && arrived != settled.count {
-            let trend = if arrived > settled.count { "falls behind" } else { "catches up" };
-            report.text(format!(" and {trend} by {}", rate(arrived.abs_diff(settled.count), span_ms)));
+            let trend = if arrived > settled.count { "grows" } else { "shrinks" };
+            report.text(format!(", which {trend} by {}", rate(arrived.abs_diff(settled.count), span_ms)));
         }
-        report.text(": ");
+        report.end_title(": ");
         let is_of_group = |consumer: &Consumer| consumer.queue == queue.id && consumer.group == Some(group.id);
         let consumers: Vec<_> =
             self.dispatch().consumers().filter(is_of_group).filter(|consumer| !consumer.subscription.is_pull()).collect();

@@ -47,12 +47,16 @@ impl Admin<'_> {
             let errors = self.newest_errors(dlq)?;
             let read: u64 = errors.iter().map(|kind| kind.count).sum();
             if let Some(wire::DeadLetterKind { count: times, example, reason, .. }) = errors.into_iter().next() {
-                report.text(match (read == stored, times == read) {
-                    (true, true) => ": ".to_owned(),
-                    (true, false) => format!(". {} failed like this: ", count(times)),
-                    (false, _) => format!(". {} of the last {} failed like this: ", count(times), count(read)),
-                });
-                report.quote(if example.is_empty() { &reason } else { &example });
+                match (read == stored, times == read) {
+                    (true, true) => report.end_title(": "),
+                    (true, false) => report.end_title(". ").text(format!("{} failed with ", count(times))),
+                    (false, _) => report.end_title(". ").text(format!("{} of the last {} failed with ", count(times), count(read))),
+                };
+                match reason.as_str() {
+                    _ if example.is_empty() => report.quote(&reason),
+                    "rejected" | "max-deliveries" => report.quote(&example),
+                    _ => report.text("\"").error(&example).text("\""),
+                };
             }
         }
         report.text(".").remedy(remedy::dead_letters_by_error(&name)).remedy(remedy::redrive(&name));
@@ -95,12 +99,16 @@ impl Admin<'_> {
     pub(super) fn no_responder(&self, report: &mut Report, queue: &Queue) {
         match self.own().clients.last_responder(queue.id) {
             Some((client, left)) => {
-                report.text(" has had no responder for ").figure(age(self.ago_ms(left))).text(", so its calls fail. The last one was ");
-                report.client(client).text("; start it again.").since(self.clock().wall_at(left))
+                report.text(" has had no responder for ").figure(age(self.ago_ms(left))).end_title(": ");
+                report
+                    .text("its calls fail. The last responder was ")
+                    .client(client)
+                    .text("; start it again.")
+                    .since(self.clock().wall_at(left))
             }
-            None => report.text(" has ").figure("no responder").text(", so its calls fail. Start one."),
+            None => report.text(" has ").figure("no responder").end_title(": ").text("its calls fail. Start one."),
         };
-        report.remedy(remedy::of_queue("schema-clients", "Its clients", &queue.name));
+        report.remedy(remedy::of_queue("schema-clients", "Show its clients", &queue.name));
     }
 
     pub(super) fn paused(&self, report: &mut Report, queue: &Queue) {
@@ -125,7 +133,11 @@ impl Admin<'_> {
         }
         // The time of the pause is not stored. What matters is since when messages wait.
         if let Some(oldest) = oldest.filter(|_| waiting > 0) {
-            report.text(format!(": {}, the oldest for {}", counted(waiting, "message waits", "messages wait"), age(self.ago_ms(oldest))));
+            report.end_title(": ").text(format!(
+                "{}, the oldest for {}",
+                counted(waiting, "message waits", "messages wait"),
+                age(self.ago_ms(oldest))
+            ));
             report.since(self.clock().wall_at(oldest));
         }
         report.text(".");
@@ -137,10 +149,10 @@ impl Admin<'_> {
     pub(super) fn near_full(&self, report: &mut Report, queue: &Queue, percent: u64) {
         report.text(" is ").figure(if percent >= 100 { "full".to_owned() } else { format!("{percent}% full") });
         let (option, limit) = nearest_limit(queue);
-        report.text(match option {
-            "max_bytes" => format!(": it has {}, and refuses publishes at {}.", bytes(queue.stored_bytes()), bytes(limit)),
+        report.end_title(": ").text(match option {
+            "max_bytes" => format!("it has {}, and refuses publishes at {}.", bytes(queue.stored_bytes()), bytes(limit)),
             _ => {
-                format!(": it has {}, and refuses publishes at {}.", counted(queue.stored_messages(), "message", "messages"), count(limit))
+                format!("it has {}, and refuses publishes at {}.", counted(queue.stored_messages(), "message", "messages"), count(limit))
             }
         });
         if let Some(oldest) = arrival(queue, 0) {
@@ -149,42 +161,46 @@ impl Admin<'_> {
         if let Some(newest) = arrival(queue, queue.next_seq().saturating_sub(1)).filter(|_| percent >= 100) {
             report.since(self.clock().wall_at(newest));
         }
-        report.remedy(remedy::raise(&queue.name, option, limit)).remedy(remedy::of_queue("explain", "Why", &queue.name));
+        report.remedy(remedy::raise(&queue.name, option, limit)).remedy(remedy::of_queue("explain", "Explain", &queue.name));
     }
 
     pub(super) fn never_consumed(&self, report: &mut Report, queue: &Queue, waiting: u64) {
-        report.text(" has never had a consumer: ").figure(counted(waiting, "message waits", "messages wait")).detail("waiting", waiting);
+        report
+            .text(" has never had a consumer")
+            .end_title(": ")
+            .figure(counted(waiting, "message waits", "messages wait"))
+            .detail("waiting", waiting);
         if let Some(oldest) = arrival(queue, 0) {
             report.text(format!("{} for {}", if waiting == 1 { "" } else { ", the oldest" }, age(self.ago_ms(oldest))));
             report.since(self.clock().wall_at(oldest));
         }
         report.text(". Start a consumer, or check the name of the queue in its publishers.");
-        report.remedy(remedy::peek(&queue.name)).remedy(remedy::of_queue("schema-clients", "Its clients", &queue.name));
+        report.remedy(remedy::peek(&queue.name)).remedy(remedy::of_queue("schema-clients", "Show its clients", &queue.name));
     }
 
     pub(super) fn schedule_waits(&self, report: &mut Report, queue: &Queue, overdue_ms: u64) {
         report.text(" has a schedule that is ").figure(format!("{} overdue", age(overdue_ms)));
         match overdue_schedule(self.state(), self.agenda(), queue.id) {
             Some((due, key, schedule)) => {
-                report.text(": ").name(&key.1).text(format!(" waits, because {}.", self.describe_schedule(key, schedule).cause_text));
+                report.end_title(": ").name(&key.1).text(format!(" waits, because {}.", self.describe_schedule(key, schedule).cause_text));
                 report.since(due).detail("schedule", &key.1).remedy(remedy::schedule(&queue.name, &key.1))
             }
-            None => report.text(".").remedy(remedy::of_queue("schedule-list", "Its schedules", &queue.name)),
+            None => report.text(".").remedy(remedy::of_queue("schedule-list", "Show the schedules", &queue.name)),
         };
     }
 
     pub(super) fn clock_set_back(&self, report: &mut Report, queue: &Queue, ahead_ms: u64) {
         let ahead = || schedules_ahead(self.state(), queue.id, self.clock().wall());
-        report.text(" has a schedule that ").figure(format!("rests for {}", age(ahead_ms))).text(", because the clock was set back");
+        report.text(" has a schedule that ").figure(format!("rests for {}", age(ahead_ms))).end_title(": ").text("the clock was set back");
         if let Some((_, key)) = ahead().max_by_key(|(ahead_ms, _)| *ahead_ms) {
-            report.text(": ").name(&key.1).detail("schedule", &key.1);
+            report.text(", and ").name(&key.1).text(" waits for it").detail("schedule", &key.1);
         }
         report.text(".");
         if let others @ 1.. = (ahead().count() as u64).saturating_sub(1) {
             report.text(format!(" {} too.", counted(others, "more schedule rests", "more schedules rest")));
         }
         report.text(" If the clock is right now, let the schedules begin anew. They may then publish a time again.");
-        report.remedy(remedy::update_schedules()).remedy(remedy::of_queue("schedule-list", "Its schedules", &queue.name));
+        report.remedy(remedy::update_schedules()).remedy(remedy::of_queue("schedule-list", "Show the schedules", &queue.name));
     }
 }
 

@@ -1,4 +1,4 @@
-//! The messages that groups have begun and not settled: their list on a queue's page, and the page of one message with its failed attempts.
+//! Where a message stands in a group, and the page of one message with its failed attempts.
 
 use askama::Template;
 use axum::response::Response;
@@ -9,21 +9,14 @@ use utoipa::IntoParams;
 use super::action::Action;
 use super::asked::{Asked, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
-use super::link::encoded;
 use super::message::{MessageView, PageContracts};
-use super::pager::Pager;
 use super::queue_head::{QueueHead, Tab};
 use super::time::Time;
 use super::visit::Visit;
 
-/// Messages of one page of the list.
-const ROWS: u32 = 10;
-
 /// Where a message stands in one group.
 pub(super) struct StateView {
     pub(super) group: String,
-    pub(super) seq: u64,
-    pub(super) key: String,
     pub(super) state: String,
     pub(super) attempt: u32,
     pub(super) consumer: String,
@@ -43,23 +36,7 @@ pub(super) struct FailureView {
     pub(super) error: String,
 }
 
-/// One page of the retrying and in-flight messages of all groups. `state` and `after` are as in `MessageList`.
-pub(super) async fn list(visit: &mut Visit, head: &QueueHead, state: &str, after: &str) -> Result<(Vec<StateView>, Pager), ErrorPage> {
-    let request =
-        wire::MessageList { queue: head.name.clone(), state: state.to_owned(), after: after.to_owned(), max: ROWS, group: String::new() };
-    let listed = visit.ask(op::MessageList, &request).await?;
-    let link = |after: &str| format!("/queues/{}?state={}&after={}#unsettled", head.name, encoded(state), encoded(after));
-    let pager = Pager {
-        words: String::new(),
-        previous: (!after.is_empty()).then(|| link("")),
-        previous_text: "First page",
-        next: (!listed.next.is_empty()).then(|| link(&listed.next)),
-        next_text: "Later",
-    };
-    Ok((listed.states.into_iter().map(|state| view(head, state)).collect(), pager))
-}
-
-fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
+pub(super) fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
     let verbs: &[&str] = match state.state.as_str() {
         _ if !head.may_manage => &[],
         "in-flight" | "retrying" | "snoozed" => &["retry", "reject", "drop"],
@@ -78,9 +55,7 @@ fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
         held_since: Time::at(state.held_since_ms()),
         next_try: Time::at(state.next_try_ms()),
         group: state.group,
-        seq: state.seq,
-        key: state.ordering_key,
-        state: state.state,
+        state: state.state.replace('-', " "),
         attempt: state.attempt,
         consumer: state.consumer,
         waits_in_client: state.waits_in_client,

@@ -1,0 +1,105 @@
+//! What a visitor has typed into the search box of a queue. It means the same in every state.
+
+use super::link::encoded;
+use super::queue::Shown;
+use super::search::Search;
+use super::state::State;
+
+/// Text with one of these is an expression, if the queue has a contract.
+const OPERATORS: [&str; 6] = [" == ", " != ", " < ", " <= ", " > ", " >= "];
+
+/// What is searched for. Empty parts select all messages.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Query {
+    /// What the box shows.
+    pub(super) typed: String,
+    /// A part of the payload, key, id, headers or error.
+    text: String,
+    /// The whole ordering key.
+    key: String,
+    pub(super) delay_key: String,
+    /// The first position.
+    pub(super) from: Option<u64>,
+    /// An expression over the fields of the payload.
+    pub(super) condition: String,
+}
+
+impl Query {
+    pub(super) fn of(shown: &Shown, has_contract: bool) -> Query {
+        // Addresses may also have a parameter for each kind of search.
+        let parameters = [("", &shown.q), ("where:", &shown.condition), ("key:", &shown.key), ("delay-key:", &shown.delay_key)];
+        let mut query = match parameters.into_iter().find(|(_, value)| !value.trim().is_empty()) {
+            Some((prefix, value)) => Query::parse(format!("{prefix}{value}"), has_contract),
+            None => Query { typed: shown.text.clone(), text: shown.text.clone(), ..Query::default() },
+        };
+        if !query.key.is_empty() {
+            query.text.clone_from(&shown.text);
+        }
+        query
+    }
+
+    fn parse(typed: String, has_contract: bool) -> Query {
+        let mut query = Query::default();
+        match typed.trim_start().split_once(':').filter(|(_, value)| !value.trim().is_empty()) {
+            // Keys may begin and end with spaces.
+            Some(("key", key)) => query.key = key.to_owned(),
+            Some(("delay-key", key)) => query.delay_key = key.to_owned(),
+            Some(("where", condition)) => query.condition = condition.trim().to_owned(),
+            Some(("from", from)) if from.trim().parse::<u64>().is_ok() => query.from = from.trim().parse().ok(),
+            _ if has_contract && OPERATORS.iter().any(|operator| typed.contains(operator)) => query.condition = typed.trim().to_owned(),
+            _ => query.text = typed.trim().to_owned(),
+        }
+        Query { typed, ..query }
+    }
+
+    /// Whether it looks for a text or a key.
+    pub(super) fn has_text(&self) -> bool {
+        !self.text.is_empty() || !self.key.is_empty()
+    }
+
+    /// Whether it leaves out messages by their content.
+    pub(super) fn is_search(&self) -> bool {
+        self.has_text() || !self.condition.is_empty()
+    }
+
+    /// The state that it needs, if it has a meaning in only one.
+    pub(super) fn only_state(&self) -> Option<State> {
+        self.from.map(|_| State::Stored).or((!self.delay_key.is_empty()).then_some(State::Delayed))
+    }
+
+    pub(super) fn search(&self) -> Search {
+        Search::new(&self.key, &self.text)
+    }
+
+    /// The parameters with which links keep the search. Each one begins with `&`.
+    pub(super) fn parameters(&self) -> String {
+        match (self.is_search(), self.key.is_empty()) {
+            (false, _) => String::new(),
+            (true, true) => format!("&q={}", encoded(&self.typed)),
+            (true, false) => format!("&q={}&text={}", encoded(&self.typed), encoded(&self.text)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_box_takes_text_keys_positions_and_expressions() {
+        let none = Query::default;
+        for (typed, has_contract, meant) in [
+            (" ada ", true, Query { text: "ada".into(), ..none() }),
+            ("YWRh==", true, Query { text: "YWRh==".into(), ..none() }),
+            ("from:ada", true, Query { text: "from:ada".into(), ..none() }),
+            ("a > 1", false, Query { text: "a > 1".into(), ..none() }),
+            ("a > 1", true, Query { condition: "a > 1".into(), ..none() }),
+            ("where: paid", true, Query { condition: "paid".into(), ..none() }),
+            ("key:a:b == c", true, Query { key: "a:b == c".into(), ..none() }),
+            ("delay-key:cart-7", true, Query { delay_key: "cart-7".into(), ..none() }),
+            ("from: 57", true, Query { from: Some(57), ..none() }),
+        ] {
+            assert_eq!(Query::parse(typed.to_owned(), has_contract), Query { typed: typed.to_owned(), ..meant });
+        }
+    }
+}

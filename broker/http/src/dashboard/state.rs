@@ -1,0 +1,129 @@
+//! The states in which a queue's page lists messages, with their counts. A new state is a variant, a place in `ALL`, and a list in
+//! `queue.rs`.
+
+use qwerq_broker::quantity::count;
+use qwerq_proto::{name, op, wire};
+
+use super::queue_head::QueueHead;
+use super::visit::Visit;
+
+/// Where a message is in its life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Delayed,
+    /// A group will get it as soon as it can.
+    Waiting,
+    /// It has a position, whatever the groups do with it. Streams and dead letter queues show this instead of `Waiting`.
+    Stored,
+    InFlight,
+    /// It has failed or was snoozed, and its next attempt is not due yet.
+    Retrying,
+    Dead,
+}
+
+/// In the order of a message's life.
+const ALL: [State; 6] = [State::Delayed, State::Waiting, State::Stored, State::InFlight, State::Retrying, State::Dead];
+
+/// A page opens with the first of these states that has messages.
+const MOST_URGENT_FIRST: [State; 6] = [State::Retrying, State::Dead, State::Waiting, State::Stored, State::InFlight, State::Delayed];
+
+/// The words for a state.
+pub(super) struct Words {
+    /// In addresses, and as a class of the style sheet.
+    pub(super) name: &'static str,
+    pub(super) title: &'static str,
+    /// What an empty list says.
+    pub(super) none: &'static str,
+}
+
+impl State {
+    pub(super) fn words(self) -> Words {
+        let (name, title, none) = match self {
+            State::Delayed => ("delayed", "Delayed", "No delayed messages."),
+            State::Waiting => ("waiting", "Waiting", "No message is waiting."),
+            State::Stored => ("stored", "Stored", "No stored messages from here on."),
+            State::InFlight => ("in-flight", "In flight", "No message is in flight."),
+            State::Retrying => ("retrying", "Retrying", "No message is retrying."),
+            State::Dead => ("dead", "Dead", "No dead letters."),
+        };
+        Words { name, title, none }
+    }
+
+    /// The state that an address names.
+    pub(super) fn named(name: &str, head: &QueueHead) -> Option<State> {
+        match name {
+            "waiting" if !State::Waiting.applies_to(head) => Some(State::Stored),
+            "snoozed" => Some(State::Retrying),
+            _ => ALL.into_iter().find(|state| state.words().name == name),
+        }
+    }
+
+    pub(super) fn applies_to(self, head: &QueueHead) -> bool {
+        let is_dlq = name::is_dlq(&head.name);
+        match self {
+            State::Waiting => !head.is_stream && !is_dlq,
+            State::Stored => head.is_stream || is_dlq,
+            State::Delayed | State::Dead => !is_dlq,
+            State::InFlight | State::Retrying => true,
+        }
+    }
+}
+
+/// How many messages a queue has in one state.
+pub(super) struct Count {
+    pub(super) state: State,
+    messages: u64,
+    /// There may be more.
+    is_partial: bool,
+}
+
+impl Count {
+    pub(super) fn is_zero(&self) -> bool {
+        self.messages == 0 && !self.is_partial
+    }
+
+    pub(super) fn text(&self) -> String {
+        count(self.messages) + if self.is_partial { "+" } else { "" }
+    }
+}
+
+/// The counts of all states. In flight and retrying are sums over the groups. Waiting is the count of the group with the most.
+pub(super) struct Counts(pub(super) Vec<Count>);
+
+impl Counts {
+    pub(super) async fn of(visit: &mut Visit, queue: &wire::QueueInfo, head: &QueueHead) -> Counts {
+        let (mut dead, mut has_more_dead) = (head.dead, false);
+        if head.shares_dead_letters {
+            let request = wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
+            let step = visit.try_ask(op::DeadLettersByError, &request).await.unwrap_or_default();
+            (dead, has_more_dead) = (step.kinds.iter().map(|kind| kind.count).sum(), step.next_seq.is_some());
+        }
+        let stored = queue.depth.saturating_sub(queue.delayed);
+        let waiting = |group: &wire::GroupInfo| group.lag.saturating_sub(group.in_flight + group.backing_off);
+        let messages = |state| match state {
+            State::Delayed => queue.delayed,
+            State::Waiting => queue.groups.iter().map(waiting).max().unwrap_or(stored),
+            State::Stored => stored,
+            State::InFlight => queue.in_flight,
+            State::Retrying => queue.backing_off,
+            State::Dead => dead,
+        };
+        Counts(ALL.map(|state| Count { state, messages: messages(state), is_partial: state == State::Dead && has_more_dead }).into())
+    }
+
+    pub(super) fn messages(&self, state: State) -> u64 {
+        self.0.iter().find(|count| count.state == state).map_or(0, |count| count.messages)
+    }
+
+    /// The states that have messages, the most urgent first.
+    pub(super) fn occupied(&self, head: &QueueHead) -> Vec<State> {
+        let has_messages = |state: &State| self.0.iter().any(|count| count.state == *state && !count.is_zero());
+        MOST_URGENT_FIRST.into_iter().filter(|state| state.applies_to(head)).filter(has_messages).collect()
+    }
+
+    /// The state that the page opens with.
+    pub(super) fn first(&self, head: &QueueHead) -> State {
+        let usual = if State::Stored.applies_to(head) { State::Stored } else { State::Waiting };
+        self.occupied(head).first().copied().unwrap_or(usual)
+    }
+}
