@@ -46,7 +46,7 @@ impl Shard {
             GroupDelete(group) => self.admin().group_delete(group),
             Seek(group) => self.admin().seek(group),
             GroupPreview(group) => self.admin().group_preview(group),
-            ChangePreview(change) => deferred(self.preview_change(requester, change)),
+            ChangePreview(change) => self.preview_change(change),
             CommitOffset(commit) => self.admin().commit_offset(commit),
             SchemaGet(get) => self.admin().schema_get(get),
             SchemaList(list) => self.admin().schema_list(requester, list),
@@ -54,8 +54,8 @@ impl Shard {
             SchemaClients(queue) => self.admin().schema_clients(&queue.name),
             SchemaDelete(queue) => self.admin().schema_delete(&queue.name),
             Peek(peek) => deferred(if peek.filter.is_empty() { self.peek(requester, peek) } else { self.search(requester, peek) }),
-            PeekDelayed(peek) => deferred(self.peek_delayed(requester, peek)),
-            Dump(dump) => deferred(self.dump(requester, dump)),
+            PeekDelayed(peek) => self.peek_delayed(peek),
+            Dump(dump) => self.dump(requester.session, dump),
             CancelDelayed(cancel) => deferred(self.cancel_delayed(requester, cancel)),
             Explain(explain) => deferred(self.admin().explain(requester, explain.clone())),
             MessageList(list) => self.admin().message_list(list),
@@ -63,12 +63,12 @@ impl Shard {
             MessageRetry(name) => self.admin().intervene(name, Intervention::Retry),
             MessageReject(name) => self.admin().intervene(name, Intervention::Reject(&name.reason)),
             MessageDrop(name) => self.admin().intervene(name, Intervention::Drop),
-            DeadLettersByError(dead_letters) => deferred(self.admin().dead_letters_by_error(requester, dead_letters)),
+            DeadLettersByError(dead_letters) => self.admin().dead_letters_by_error(dead_letters),
             History(history) => self.history_get(requester, history),
             RefusalsGet(queue) => self.refusals_get(&queue.name),
-            DeadLetters(dead_letters) => deferred(self.admin().dead_letters(requester, dead_letters)),
-            Redrive(redrive) => deferred(self.admin().redrive(requester, redrive)),
-            DeadLettersPurge(dead_letters) => deferred(self.admin().dead_letters_purge(requester, dead_letters)),
+            DeadLetters(dead_letters) => self.admin().dead_letters(dead_letters),
+            Redrive(redrive) => self.admin().redrive(requester, redrive),
+            DeadLettersPurge(dead_letters) => self.admin().dead_letters_purge(requester, dead_letters),
             ScheduleCreate(set) => self.admin().schedule_create(set),
             ScheduleUpdate(set) => self.admin().schedule_update(set),
             SchedulePause(schedule) => self.admin().schedule_pause(schedule),
@@ -101,7 +101,10 @@ impl Shard {
             LocalRequest::Create(change) => self.admin().create_with_labels(change),
             LocalRequest::Update(change) => self.admin().update_with_labels(change),
             LocalRequest::Redeem(redeem) => deferred(self.redeem(requester, redeem)),
-            LocalRequest::Move(step) => deferred(self.admin().move_messages(requester, step)),
+            LocalRequest::Move(step) => {
+                let moved = self.admin().move_messages(requester, step);
+                return self.respond(requester, Opcode::Redriven, moved).map(drop);
+            }
         };
         self.respond(requester, Opcode::Done, handled).map(drop)
     }

@@ -10,13 +10,12 @@ use qwerq_contracts::registry::Registry;
 use qwerq_core::dispatch::{GroupKey, Held};
 use qwerq_core::options::Mode;
 use qwerq_core::{Dispatch, Group, Queue, Seq};
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, wire};
 
 use super::matcher::Matcher;
-use crate::session::Requester;
-use crate::shard::connections::reply;
+use crate::shard::Shard;
+use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{queue_of, start_of};
-use crate::shard::{Fault, Shard};
 
 /// Where a step begins. The client carries it from one step to the next.
 struct Cursor {
@@ -90,26 +89,12 @@ impl<'a> Groups<'a> {
 
 impl Shard {
     /// CHANGE_PREVIEW.
-    pub(in crate::shard) fn preview_change(&mut self, requester: Requester, request: &wire::ChangePreview) -> Result<(), Fault> {
+    pub(in crate::shard) fn preview_change(&mut self, request: &wire::ChangePreview) -> Handled<wire::ChangeEffect> {
         // What was published and settled before comes first.
         self.commit()?;
-        let reply = match self.count_effect(request)? {
-            Ok(effect) => reply::frame(requester, Opcode::ChangeEffect, &effect),
-            Err(error) => reply::error(requester, &error),
-        };
-        self.leader.replies.push(reply);
-        Ok(())
-    }
-
-    fn count_effect(&mut self, request: &wire::ChangePreview) -> Result<Result<wire::ChangeEffect, wire::Error>, Fault> {
-        let checked = self.admin().check_change(request).and_then(|checked| {
-            let queue = queue_of(&self.state, &request.queue)?;
-            Ok((checked, queue, Cursor::read(queue, &request.after)?))
-        });
-        let ((options, notes), queue, mut cursor) = match checked {
-            Ok(checked) => checked,
-            Err(error) => return Ok(Err(error)),
-        };
+        let (options, notes) = self.admin().check_change(request)?;
+        let queue = queue_of(&self.state, &request.queue)?;
+        let mut cursor = Cursor::read(queue, &request.after)?;
         let mut groups =
             Groups { registry: &self.parts.registry, queue, changed: BTreeMap::new(), new: Vec::new(), compiled: BTreeMap::new() };
         for wire::GroupUpdate { group, update, create_at } in &request.groups {
@@ -148,6 +133,6 @@ impl Shard {
         }
         self.leader.jobs.budget.charge(&meter);
         effect.losses = losses.into_iter().map(|(group, loss)| wire::GroupLoss { group: group.to_owned(), ..loss }).collect();
-        Ok(Ok(effect))
+        Ok(effect)
     }
 }

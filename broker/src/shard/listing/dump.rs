@@ -11,9 +11,9 @@ use qwerq_proto::{ErrorCode, wire};
 
 use super::{Cursor, Listed, Page};
 use crate::limits::LISTED_MAX;
-use crate::session::Requester;
+use crate::shard::Shard;
+use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{group_of, queue_of};
-use crate::shard::{Fault, Shard};
 
 /// Dumps that are open at once. A client may abandon its dump, so the one that was not read for longest ends beyond this.
 const DUMPS_MAX: usize = 16;
@@ -110,18 +110,14 @@ impl Dump {
 }
 
 impl Shard {
-    pub(in crate::shard) fn dump(&mut self, requester: Requester, request: &wire::Dump) -> Result<(), Fault> {
-        let page = self.dump_page(requester.session, request);
-        self.answer_page(requester, page)
-    }
-
-    fn dump_page(&mut self, session: SessionId, request: &wire::Dump) -> Result<Page, wire::Error> {
+    pub(in crate::shard) fn dump(&mut self, session: SessionId, request: &wire::Dump) -> Handled<wire::StoredPage> {
         let queue = queue_of(&self.state, &request.queue)?;
         let group = match request.group.as_str() {
             "" => None,
             group => Some(&queue.groups()[&group_of(&self.state, &request.queue, group)?.1]),
         };
         let after = Cursor::parse(&request.after)?;
-        Ok(self.leader.dumps.open(session, queue, after)?.page(queue, group, after))
+        let page = self.leader.dumps.open(session, queue, after)?.page(queue, group, after);
+        self.read_page(page)
     }
 }

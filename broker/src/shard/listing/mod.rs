@@ -10,14 +10,13 @@ use bytes::Bytes;
 use prost::Message;
 use qwerq_core::stored::split_attachment;
 use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Seq, Space};
-use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
+use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::LISTED_MAX;
-use crate::session::Requester;
 
-use super::connections::reply;
+use super::Shard;
+use super::connections::reply::Handled;
 use super::lookup::queue_of;
-use super::{Fault, Shard};
 
 /// Payload and header bytes of a page, unless it has one message only.
 const PAGE_BYTES: u64 = 2 << 20;
@@ -97,9 +96,9 @@ impl Page {
 }
 
 impl Shard {
-    pub(super) fn peek_delayed(&mut self, requester: Requester, peek: &wire::PeekDelayed) -> Result<(), Fault> {
-        let page = self.delayed_page(peek);
-        self.answer_page(requester, page)
+    pub(super) fn peek_delayed(&mut self, peek: &wire::PeekDelayed) -> Handled<wire::StoredPage> {
+        let page = self.delayed_page(peek)?;
+        self.read_page(page)
     }
 
     fn delayed_page(&self, peek: &wire::PeekDelayed) -> Result<Page, wire::Error> {
@@ -118,15 +117,8 @@ impl Shard {
         Ok(Page::of(queue.id, holder.into_iter().map(place), max))
     }
 
-    /// Reads the messages of a page, and replies. A damaged message is left out; it becomes a dead letter.
-    fn answer_page(&mut self, requester: Requester, page: Result<Page, wire::Error>) -> Result<(), Fault> {
-        let page = match page {
-            Ok(page) => page,
-            Err(error) => {
-                self.leader.replies.push(reply::error(requester, &error));
-                return Ok(());
-            }
-        };
+    /// Reads the messages of a page. A damaged message is left out; it becomes a dead letter.
+    fn read_page(&mut self, page: Page) -> Handled<wire::StoredPage> {
         let mut messages = Vec::with_capacity(page.messages.len());
         for (cursor, Listed { stored: (space, number), expires_at, .. }) in page.messages {
             let decode = |stored: &[u8]| {
@@ -142,7 +134,6 @@ impl Shard {
             messages.push(wire::StoredMessage { message: Some(wire::Delivered { seq, ..message }), due_at_ms, expires_at_ms, attachment });
         }
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
-        self.leader.replies.push(reply::frame(requester, Opcode::StoredPage, &wire::StoredPage { messages, next, later: page.later }));
-        Ok(())
+        Ok(wire::StoredPage { messages, next, later: page.later })
     }
 }

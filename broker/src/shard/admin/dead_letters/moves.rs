@@ -8,7 +8,7 @@ use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::entry::Origin;
 use qwerq_core::{Queue, QueueId, Seq, Space};
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, wire};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::runtime;
@@ -20,30 +20,23 @@ use super::redrive::{Admitted, RULES_TIME, Transfer, header};
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::Handled;
 use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in, contract_queue};
 use crate::shard::lookup::queue_of;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn move_messages(&mut self, requester: Requester, step: &MoveStep) -> Result<(), Fault> {
+    pub(in crate::shard) fn move_messages(&mut self, requester: Requester, step: &MoveStep) -> Handled<wire::Redriven> {
         // Dead letters that are being written, and publishes that count in the limits of a destination, come first.
         self.commit()?;
-        let from = queue_of(self.state(), &step.from).and_then(|from| match step.to.as_str() {
-            "" => Ok(from.id),
-            to if to == step.from => {
-                Err(ErrorCode::InvalidArgument.with(format!("the messages are in `{to}` already; name another queue")))
+        let from = queue_of(self.state(), &step.from)?.id;
+        if !step.to.is_empty() {
+            if step.to == step.from {
+                return Err(ErrorCode::InvalidArgument
+                    .with(format!("the messages are in `{}` already; name another queue", step.to))
+                    .into());
             }
-            to => self.redrive_target(to).map(|_| from.id),
-        });
-        let reply = match from {
-            Ok(from) => reply::frame(requester, Opcode::Redriven, &self.move_some(requester, from, step)?),
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
-    }
-
-    fn move_some(&mut self, requester: Requester, from: QueueId, step: &MoveStep) -> Result<wire::Redriven, Fault> {
+            self.redrive_target(&step.to)?;
+        }
         let end = self.found(from).next_seq().min(step.end_seq.unwrap_or(Seq::MAX));
         let max = if step.max == 0 { u64::MAX } else { step.max.into() };
         let next_at = |admin: &Self, seq| admin.found(from).messages().next_at(seq).filter(|seq| *seq < end);

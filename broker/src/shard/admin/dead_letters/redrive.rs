@@ -15,7 +15,7 @@ use qwerq_core::stored::{self, Content, key_hash, split_attachment};
 use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
 use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::wire;
-use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, secret};
+use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, name, secret};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
@@ -32,7 +32,7 @@ use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
 use crate::shard::commit::log::MovedMessage;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::Handled;
 use crate::shard::dead_letters::{CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, rfc3339, version_in};
 
 /// Dead letters that DEAD_LETTERS gives when the request does not say how many.
@@ -116,62 +116,44 @@ fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn dead_letters(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+    pub(in crate::shard) fn dead_letters(&mut self, wanted: &wire::DeadLetters) -> Handled<wire::Fetched> {
         let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
-        let reply = match self.choose(&wanted, Seq::MAX)? {
-            Ok(chosen) => {
-                let next_seq = chosen.next_page;
-                let placed = |(seq, _, dead_letter): (Seq, _, _)| wire::Delivered { seq: chosen.base + seq, ..dead_letter };
-                let messages = chosen.dead_letters.into_iter().map(placed).collect();
-                reply::frame(requester, Opcode::Fetched, &wire::Fetched { messages, next_seq, searched: chosen.searched })
-            }
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
+        let Chosen { base, dead_letters, next_page, searched, .. } = self.choose(&wanted, Seq::MAX)?;
+        let messages = dead_letters.into_iter().map(|(seq, _, dead_letter)| wire::Delivered { seq: base + seq, ..dead_letter }).collect();
+        Ok(wire::Fetched { messages, next_seq: next_page, searched })
     }
 
-    pub(in crate::shard) fn dead_letters_by_error(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
-        let reply = match self.choose(wanted, Seq::MAX)? {
-            Ok(chosen) => {
-                let mut tally = Tally::default();
-                for (_, _, dead_letter) in &chosen.dead_letters {
-                    let [reason, error, at] = [REASON, ERROR, FAILED_AT].map(|name| header(dead_letter, name).unwrap_or_default());
-                    let (reason, error, at_ms) = (reason.to_owned(), error.to_owned(), timestamp::parse_ms(at).unwrap_or_default());
-                    tally.add(wire::DeadLetterKind { reason, example: error.clone(), error, count: 1, first_ms: at_ms, last_ms: at_ms });
-                }
-                let kinds = wire::DeadLetterKinds { kinds: tally.finish().0, next_seq: chosen.next, searched: chosen.searched };
-                reply::frame(requester, Opcode::DeadLetterKinds, &kinds)
-            }
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
+    pub(in crate::shard) fn dead_letters_by_error(&mut self, wanted: &wire::DeadLetters) -> Handled<wire::DeadLetterKinds> {
+        let chosen = self.choose(wanted, Seq::MAX)?;
+        let mut tally = Tally::default();
+        for (_, _, dead_letter) in &chosen.dead_letters {
+            let [reason, error, at] = [REASON, ERROR, FAILED_AT].map(|name| header(dead_letter, name).unwrap_or_default());
+            let (reason, error, at_ms) = (reason.to_owned(), error.to_owned(), timestamp::parse_ms(at).unwrap_or_default());
+            tally.add(wire::DeadLetterKind { reason, example: error.clone(), error, count: 1, first_ms: at_ms, last_ms: at_ms });
+        }
+        Ok(wire::DeadLetterKinds { kinds: tally.finish().0, next_seq: chosen.next, searched: chosen.searched })
     }
 
-    pub(in crate::shard) fn dead_letters_purge(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+    /// Purges only dead letters that were there when the first request came.
+    pub(in crate::shard) fn dead_letters_purge(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Handled<wire::Purged> {
         self.commit()?;
-        let reply = match self.choose_from_cursor(requester, wanted)? {
-            Ok(Chosen { queue, dead_letters, next, searched, .. }) => {
-                let messages = dead_letters.len() as u64;
-                if !dead_letters.is_empty() {
-                    let sources = dead_letters.iter().filter_map(|(_, _, dead_letter)| source_of(dead_letter)).collect();
-                    self.forget_keys(source_name(&wanted.queue), &sources);
-                    self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect() });
-                    self.push_record(wire::AuditRecord {
-                        action: Action::DeadLettersPurge.name().to_owned(),
-                        queue: wanted.queue.clone(),
-                        values: [value("letters", messages, "")].into_iter().chain(audited_choice(wanted)).collect(),
-                        ..wire::AuditRecord::default()
-                    });
-                    self.commit()?;
-                }
-                reply::frame(requester, Opcode::QueuePurged, &wire::Purged { messages, next_seq: next, searched })
-            }
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
+        let (end, cursor) = self.take_cursor(requester, wanted);
+        let Chosen { queue, dead_letters, end, next, searched, .. } = self.choose(wanted, end)?;
+        self.save_cursor(cursor, next, end);
+        let messages = dead_letters.len() as u64;
+        if !dead_letters.is_empty() {
+            let sources = dead_letters.iter().filter_map(|(_, _, dead_letter)| source_of(dead_letter)).collect();
+            self.forget_keys(source_name(&wanted.queue), &sources);
+            self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect() });
+            self.push_record(wire::AuditRecord {
+                action: Action::DeadLettersPurge.name().to_owned(),
+                queue: wanted.queue.clone(),
+                values: [value("letters", messages, "")].into_iter().chain(audited_choice(wanted)).collect(),
+                ..wire::AuditRecord::default()
+            });
+            self.commit()?;
+        }
+        Ok(wire::Purged { messages, next_seq: next, searched })
     }
 
     /// Adds entries that forget the idempotency keys of these messages. Their dead letters are purged, so clients may publish them again.
@@ -203,33 +185,23 @@ impl Admin<'_> {
         Ok(())
     }
 
-    pub(in crate::shard) fn redrive(&mut self, requester: Requester, redrive: &wire::Redrive) -> Result<(), Fault> {
+    pub(in crate::shard) fn redrive(&mut self, requester: Requester, redrive: &wire::Redrive) -> Handled<wire::Redriven> {
         // Dead letters that are being written, and publishes that count in the target's limits, come first.
         self.commit()?;
         let wanted = redrive.letters.clone().unwrap_or_default();
         // A redrive in steps may take hours and many connections, so its client keeps its end.
         let end_seq = redrive.end_seq;
         let (end, cursor) = end_seq.map_or_else(|| self.take_cursor(requester, &wanted), |end| (end, None));
-        let chosen = match (
-            check_payload(redrive, &wanted)
-                .and_then(|()| self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })),
-            end_seq,
-        ) {
-            (Ok(to), None) => self.choose(&wanted, end)?.map(|chosen| (to, chosen)),
-            (Ok(to), Some(_)) => self.choose(&wanted, end)?.map(|chosen| (to, Chosen { next: chosen.next_page, ..chosen })),
-            (Err(error), _) => Err(error),
-        };
-        let reply = match chosen {
-            Ok((to, chosen)) => {
-                let end = chosen.end;
-                let outcome = self.redrive_all(redrive, to, chosen)?;
-                self.save_cursor(cursor, outcome.next_seq, end);
-                reply::frame(requester, Opcode::Redriven, &wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
-            }
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
+        check_payload(redrive, &wanted)?;
+        let to = self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })?;
+        let mut chosen = self.choose(&wanted, end)?;
+        if end_seq.is_some() {
+            chosen.next = chosen.next_page;
+        }
+        let end = chosen.end;
+        let outcome = self.redrive_all(redrive, to, chosen)?;
+        self.save_cursor(cursor, outcome.next_seq, end);
+        Ok(wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
     }
 
     /// The queue that has a position of the dead letters which a request means by this name, and the position of its `seq` 0. `None`: it
@@ -430,16 +402,6 @@ impl Admin<'_> {
         contract.version(version).map_or(Ok(None), |version| contract.check(version, Side::Message, payload, Unknown::Accept, now_ms))
     }
 
-    /// Chooses for a purge, among the dead letters that were there when it began.
-    fn choose_from_cursor(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
-        let (end, cursor) = self.take_cursor(requester, wanted);
-        let chosen = self.choose(wanted, end)?;
-        if let Ok(chosen) = &chosen {
-            self.save_cursor(cursor, chosen.next, chosen.end);
-        }
-        Ok(chosen)
-    }
-
     /// The end that the first request has fixed, and the cursor of this one. A queue without dead letters has no cursor.
     fn take_cursor(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
         let Some((dlq, _)) = self.holder(&wanted.queue, 0) else { return (0, None) };
@@ -455,24 +417,18 @@ impl Admin<'_> {
     }
 
     /// The dead letters below the position `end` that match a request, as many as one request handles.
-    fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq) -> Result<Result<Chosen, wire::Error>, Fault> {
+    fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq) -> Handled<Chosen> {
         let source = source_name(&wanted.queue);
         // A queue that names a dead letter queue may still have dead letters in its `.dlq`, and that name means those.
         if name::is_dlq(&wanted.queue) && self.state().queue_named(source).is_none_or(|source| source.options.dead_letter_queue.is_empty())
         {
             let source = wanted.queue.trim_end_matches(".dlq");
-            return Ok(Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`"))));
+            return Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`")).into());
         }
         // A queue without dead letters has none to choose from.
         let (dlq, base) = self.holder(&wanted.queue, wanted.from_seq).map_or((None, 0), |(dlq, base)| (Some(dlq), base));
-        let begun = dlq.map_or_else(|| queue_of(self.state(), source), Ok).and_then(|queue| {
-            let search = (!wanted.filter.is_empty()).then(|| self.begin_search(source, &wanted.filter));
-            Ok((queue.id, search.transpose()?))
-        });
-        let (id, mut search) = match begun {
-            Ok(begun) => begun,
-            Err(error) => return Ok(Err(error)),
-        };
+        let id = dlq.map_or_else(|| queue_of(self.state(), source), Ok)?.id;
+        let mut search = (!wanted.filter.is_empty()).then(|| self.begin_search(source, &wanted.filter)).transpose()?;
         // A scan that comes from the named queue gets a new end here.
         let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
         let is_shared = dlq.is_some_and(|dlq| !dlq.is_dlq());
@@ -513,6 +469,6 @@ impl Admin<'_> {
             return self.choose(&wire::DeadLetters { from_seq, ..wanted.clone() }, Seq::MAX);
         }
         let next = next_page.filter(|_| dead_letters.len() < max);
-        Ok(Ok(Chosen { queue: id, base, end: base + end, next, dead_letters, next_page, searched }))
+        Ok(Chosen { queue: id, base, end: base + end, next, dead_letters, next_page, searched })
     }
 }
