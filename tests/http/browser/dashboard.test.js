@@ -507,7 +507,7 @@ test("a payload that breaks its contract is shown with the field", async (t) => 
   const answer = await publish("broken", { payload_base64: "IgYSBAj/////" });
   assert.ok(answer.dead_lettered);
   const { page } = await visit(t, "/queues/broken/dead-letters");
-  await page.locator("summary .seq").click();
+  await page.locator("#letters summary .seq").click();
   const shown = await page.locator(".entry .error").innerText();
   assert.match(shown, /^lines\[0\]/);
   assert.ok(shown.includes("version 1"), shown);
