@@ -132,7 +132,7 @@ groups:
           severity: warning
         annotations:
           summary: "A contract refuses payloads"
-          description: "{{ $value | humanize }} times {{ $labels.code }} on {{ $labels.queue }} in 10 minutes. See `qwer-q schema clients`."
+          description: "{{ $value | humanize }} times {{ $labels.code }} on {{ $labels.queue }} in 10 minutes. See `qwer-q contract clients`."
       - alert: QwerqRefusals
         expr: >-
           sum by (instance, code) (rate(qwerq_refusals_total{code=~"overloaded|queue-full|storage-full"}[5m])) > 1

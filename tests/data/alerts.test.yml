@@ -230,11 +230,11 @@ tests:
           - exp_labels: { severity: warning, instance: b, queue: first, code: schema-violation }
             exp_annotations:
               summary: "A contract refuses payloads"
-              description: "4 times schema-violation on first in 10 minutes. See `qwer-q schema clients`."
+              description: "4 times schema-violation on first in 10 minutes. See `qwer-q contract clients`."
           - exp_labels: { severity: warning, instance: b, queue: again, code: schema-violation }
             exp_annotations:
               summary: "A contract refuses payloads"
-              description: "9 times schema-violation on again in 10 minutes. See `qwer-q schema clients`."
+              description: "9 times schema-violation on again in 10 minutes. See `qwer-q contract clients`."
       - { eval_time: 30m, alertname: QwerqContractViolations }
 
   - name: clients that are told to come back later

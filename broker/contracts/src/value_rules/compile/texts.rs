@@ -6,7 +6,6 @@ use super::{
     draft::{Draft, Rule, shown_list},
     options::each,
 };
-use crate::cel::format::hex;
 use crate::formats::{self, address, uri};
 use crate::value_rules::standard::{Test, TextTest};
 
@@ -67,11 +66,11 @@ fn string(draft: &mut Draft<'_>) {
 }
 
 fn bytes(draft: &mut Draft<'_>) {
-    text(draft, 1, "const", "must be", hex, equal);
+    text(draft, 1, "const", "must be", |bytes| hex::encode(bytes), equal);
     lengths(draft, [(13, "len"), (2, "min_len"), (3, "max_len")], "bytes", TextTest::Bytes);
-    text(draft, 5, "prefix", "does not have prefix", hex, |prefix| TextTest::Prefix(prefix.into()));
-    text(draft, 6, "suffix", "does not have suffix", hex, |suffix| TextTest::Suffix(suffix.into()));
-    text(draft, 7, "contains", "does not contain", hex, |part| contains(part, true));
+    text(draft, 5, "prefix", "does not have prefix", |bytes| hex::encode(bytes), |prefix| TextTest::Prefix(prefix.into()));
+    text(draft, 6, "suffix", "does not have suffix", |bytes| hex::encode(bytes), |suffix| TextTest::Suffix(suffix.into()));
+    text(draft, 7, "contains", "does not contain", |bytes| hex::encode(bytes), |part| contains(part, true));
     lists(draft, [8, 9]);
     formats(draft, &BYTES_FORMATS);
     draft.knows(&[14]);

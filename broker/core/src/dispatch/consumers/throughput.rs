@@ -114,16 +114,16 @@ mod tests {
     #[test]
     fn the_wait_in_a_prefetch_is_not_the_time_of_the_handler() {
         let mut throughput = Throughput::default();
-        (1..=10).for_each(|n| throughput.note(1_000, 1_000 + n * 350, 1));
+        (1..=10).for_each(|n| _ = throughput.note(1_000, 1_000 + n * 350, 1));
         assert_eq!((throughput.recent().mean_worked_ms(), throughput.recent().mean_held_ms()), (Some(350), Some(1_925)));
     }
 
     #[test]
     fn the_figures_follow_a_consumer_that_becomes_slow() {
         let mut throughput = Throughput::default();
-        (1..=100_000).for_each(|now| throughput.note(now - 1, now, 4));
+        (1..=100_000).for_each(|now| _ = throughput.note(now - 1, now, 4));
         assert_eq!(throughput.recent().mean_worked_ms(), Some(4));
-        (1..=61).map(|n| 100_000 + n * 1_000).for_each(|now| throughput.note(now - 4_000, now, 4));
+        (1..=61).map(|n| 100_000 + n * 1_000).for_each(|now| _ = throughput.note(now - 4_000, now, 4));
         assert_eq!(throughput.recent().mean_worked_ms(), Some(4_000));
     }
 }
