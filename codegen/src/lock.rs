@@ -273,7 +273,7 @@ impl Lock {
             if let Some(reply_type) = &contract.reply_type {
                 line("reply_type", quoted(reply_type));
             }
-            line("fingerprint", quoted(&hex::encode(&contract.fingerprint)));
+            line("fingerprint", quoted(&hex::encode(contract.fingerprint)));
             let names: String = files.iter().map(|name| format!("    {},\n", quoted(name))).collect();
             line("files", format!("[\n{names}]"));
         }

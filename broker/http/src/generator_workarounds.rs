@@ -61,7 +61,7 @@ mod tests {
         let many = json!({"type": "array", "items": {"$ref": "#/components/schemas/Order"}});
         let orders = json!({"oneOf": [{"$ref": "#/components/schemas/Order"}, many]});
         let mut document = json!({"components": {"schemas": {"Order": order, "Groups": groups, "Orders": orders}}});
-        suit(&mut document);
+        apply(&mut document);
         let schemas = &document["components"]["schemas"];
         assert_eq!(schemas["Order"], json!({"properties": {"id": {"type": "string"}}}));
         assert_eq!(schemas["Groups"]["title"], "GroupsAnswer");

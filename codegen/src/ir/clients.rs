@@ -132,6 +132,6 @@ impl QueueContract {
 
     /// The same in hexadecimal.
     pub(crate) fn fingerprint_hex(&self) -> Option<String> {
-        self.known_fingerprint().map(|known| hex::encode(known))
+        self.known_fingerprint().map(hex::encode)
     }
 }

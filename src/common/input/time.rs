@@ -53,7 +53,7 @@ fn of_day(ms: u64, now: SystemTime, length: usize) -> String {
     if format(now).starts_with(date) { time[..length].to_owned() } else { format!("{date} {}", &time[..length]) }
 }
 
-fn at_ms(ms: u64) -> SystemTime {
+pub(crate) fn at_ms(ms: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(ms)
 }
 
