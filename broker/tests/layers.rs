@@ -24,7 +24,8 @@ const LAYERS: [&[&str]; 11] = [
 ];
 
 /// The modules that a front end may name. Others are public only for the broker's own tests and the commands.
-const FOR_FRONT_ENDS: [&str; 9] = ["config", "front_end", "metrics", "quantity", "queue_options", "start_at", "timestamp", "token", "troubles"];
+const FOR_FRONT_ENDS: [&str; 9] =
+    ["config", "front_end", "metrics", "quantity", "queue_options", "start_at", "timestamp", "token", "troubles"];
 
 /// The order as the docs have it.
 fn order() -> String {
@@ -123,7 +124,7 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
 
 fn front_end_sources() -> Vec<(PathBuf, String)> {
     let mut files = Vec::new();
-    for folder in ["http/src", "json/src", "sqs/src", "web/src"] {
+    for folder in ["dashboard/src", "http/src", "json/src", "sqs/src", "web/src"] {
         rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut files);
     }
     assert!(files.len() > 50, "only {} sources", files.len());

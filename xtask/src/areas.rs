@@ -92,7 +92,7 @@ pub(crate) const AREAS: &[Area] = &[
     Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli"], ..NOTHING },
     Area {
         name: "http",
-        crates: &["qwerq-http", "qwerq-json", "qwerq-web"],
+        crates: &["qwerq-dashboard", "qwerq-http", "qwerq-json", "qwerq-web"],
         broker_modules: &["config", "front_end", "metrics", "quantity", "token", "traces", "troubles"],
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING

@@ -209,7 +209,7 @@ impl FromRequestParts<HttpState> for Session {
 }
 
 /// Who has sent a request, as the access check has found.
-pub(crate) fn caller(parts: &Parts) -> Result<Arc<Caller>, Problem> {
+pub fn caller(parts: &Parts) -> Result<Arc<Caller>, Problem> {
     let caller = parts.extensions.get::<Arc<Caller>>().cloned();
     caller.ok_or_else(|| Problem::new(ErrorCode::Internal, "it is not known who sends this request"))
 }

@@ -1,4 +1,4 @@
-//! The HTTP port of the broker: probes, metrics, REST under /api/v1, WebSockets and the dashboard.
+//! The HTTP port of the broker: probes, metrics, REST under /api/v1, WebSockets and the routes of the [`dashboard`].
 //!
 //! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and read-only views, and knows neither the shard,
 //! the journal nor the store. `access.rs` decides who may ask, once for each group of routes. `routes!` adds a route to its group and to
@@ -9,7 +9,7 @@
 mod access;
 mod api;
 mod asyncapi;
-mod dashboard;
+pub mod dashboard;
 mod deadline;
 mod denials;
 mod events;
@@ -48,6 +48,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use access::Access;
+use dashboard::Dashboard;
 use deadline::with_timeout;
 use problem::Problem;
 use proto_text::ProtoText;
@@ -55,33 +56,52 @@ use proto_text::ProtoText;
 /// How long a request may take, its body included, unless it is a long poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The front end that serves HTTP on `port`. `proto_text` compiles contracts that are uploaded as text.
+/// The front end that serves HTTP on `port`. `proto_text` compiles contracts that are uploaded as text. `dashboard` adds the pages.
 #[must_use]
-pub fn front_end(port: u16, proto_text: Arc<dyn ProtoText>) -> FrontEnd {
-    FrontEnd { name: HTTP, port, flag: "--metrics-port", serve: Box::new(|port, broker| serve(port, broker, proto_text)) }
+pub fn front_end(port: u16, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> FrontEnd {
+    FrontEnd { name: HTTP, port, flag: "--metrics-port", serve: Box::new(move |port, broker| serve(port, broker, proto_text, dashboard)) }
 }
 
 /// What all routes share. Cheap to clone.
 #[derive(Clone)]
-struct HttpState {
+pub struct HttpState {
     leaders: Arc<metrics::Leaders>,
     access: Arc<Access>,
     broker: Broker,
     feed: events::Feed,
     contracts: Arc<TypeCache>,
     proto_text: Arc<dyn ProtoText>,
+    dashboard: Dashboard,
 }
 
 impl HttpState {
-    fn new(broker: Broker, proto_text: Arc<dyn ProtoText>) -> HttpState {
+    fn new(broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> HttpState {
         let config = broker.config();
         let access = Arc::new(Access::new(broker.clone(), &config.allowed_hosts, &config.allowed_origins));
-        HttpState { leaders: Arc::default(), access, broker, feed: events::Feed::default(), contracts: Arc::default(), proto_text }
+        HttpState {
+            leaders: Arc::default(),
+            access,
+            broker,
+            feed: events::Feed::default(),
+            contracts: Arc::default(),
+            proto_text,
+            dashboard,
+        }
     }
 
     /// Opens a session for the sender of a request. `contract clients` shows it under the name `client`.
-    fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
+    pub fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
         self.broker.session(caller, client)
+    }
+
+    /// Whether a request needs a token or a login.
+    pub fn has_tokens(&self) -> bool {
+        !self.access.tokens().are_none()
+    }
+
+    /// The types of the contracts that requests have used.
+    pub fn contracts(&self) -> &TypeCache {
+        &self.contracts
     }
 
     fn access(&self) -> &Arc<Access> {
@@ -91,9 +111,9 @@ impl HttpState {
 
 /// Builds the routes at once, and returns the task that serves them. Building takes some MB, which the broker gives back to the system
 /// when it is ready.
-fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>) -> Task {
+fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> Task {
     let connections_max = broker.config().http_connections;
-    let (router, _) = router(HttpState::new(broker, proto_text));
+    let (router, _) = router(HttpState::new(broker, proto_text, dashboard));
     Box::pin(server::serve(
         port,
         Site {
@@ -123,15 +143,15 @@ fn router(state: HttpState) -> (Router, OpenApi) {
     let events = OpenApiRouter::new().route("/api/v1/ws", any(events::events));
     let api = immediate.merge(long_polls).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
     let scraped = group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
-    let open = group(open().route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)))
+    let open = group(open(state.dashboard).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)))
         .layer(from_fn_with_state(Arc::clone(access), access::without_token));
-    let pages = dashboard::pages().route_layer(from_fn_with_state(state.clone(), when_ready));
+    let pages = (state.dashboard.pages)().route_layer(from_fn_with_state(state.clone(), when_ready));
     let pages = guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let guarded = group(pages.merge(api))
         .fallback(not_found)
         .layer(from_fn_with_state(Arc::clone(access), login::end_with_login))
         .layer(from_fn_with_state(Arc::clone(access), access::guard))
-        .layer(from_fn(dashboard::instead_of_problems));
+        .layer(from_fn_with_state(state.dashboard, dashboard::instead_of_problems));
     let all = group(probes()).merge(scraped).merge(open).merge(guarded);
     let all = all
         .layer(DefaultBodyLimit::max(body::BYTES_MAX))
@@ -152,9 +172,9 @@ fn scraped() -> OpenApiRouter<HttpState> {
 }
 
 /// For clients that are about to present the token: the login, and WebSockets that send HELLO.
-fn open() -> OpenApiRouter<HttpState> {
+fn open(dashboard: Dashboard) -> OpenApiRouter<HttpState> {
     let login = OpenApiRouter::new().routes(routes!(login::login)).routes(routes!(login::logout));
-    login.merge(dashboard::open()).route("/ws", any(ws::protocol))
+    login.merge((dashboard.open)()).route("/ws", any(ws::protocol))
 }
 
 /// For clients with the token or a login, in addition to `api/`.
@@ -261,7 +281,12 @@ mod tests {
         let (stop, stopped) = oneshot::channel();
         let stopped = Box::pin(async { drop(stopped.await) });
         let port = Port { listener, descriptors: Descriptors::of_process(), tls: None, budget, stop: stopped };
-        let task = tokio::spawn(serve(port, stand_in.broker(), Arc::new(proto_text::NoProtoText)));
+        let dashboard = Dashboard {
+            pages: || OpenApiRouter::new().route("/", any(healthz)),
+            open: OpenApiRouter::new,
+            instead_of_problems: |request, next| Box::pin(next.run(request)),
+        };
+        let task = tokio::spawn(serve(port, stand_in.broker(), Arc::new(proto_text::NoProtoText), dashboard));
         Served { address, stand_in, stop, task }
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn status_of(body: &ProblemBody) -> StatusCode {
 
 /// An error response.
 #[derive(Debug)]
-pub(crate) struct Problem(Box<ProblemBody>);
+pub struct Problem(Box<ProblemBody>);
 
 impl Problem {
     /// A problem that this crate finds in a request, before it reaches the broker.
@@ -116,7 +116,7 @@ impl IntoResponse for Problem {
 ///
 /// A 5xx status means that the broker itself has a problem, and a load balancer may then take it out of service. So a call that nobody
 /// answers does not get one.
-pub(crate) fn status(code: ErrorCode) -> StatusCode {
+pub fn status(code: ErrorCode) -> StatusCode {
     use ErrorCode as E;
     match code {
         E::InvalidArgument

@@ -5,13 +5,13 @@ use serde::Serialize;
 
 /// A trouble in a few words.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct TroubleView {
+pub struct TroubleView {
     /// What kind it is, for programs.
     kind: &'static str,
     /// `bad` or `warn`; a class of the style sheet too.
-    pub(crate) severity: &'static str,
+    pub severity: &'static str,
     /// In words.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl From<Trouble> for TroubleView {

@@ -142,7 +142,7 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
 
 /// The protocols that a broker serves besides the binary one.
 fn front_ends(config: &Config) -> Vec<FrontEnd> {
-    let http = qwerq_http::front_end(config.http_port, Arc::new(ProtoCompiler));
+    let http = qwerq_http::front_end(config.http_port, Arc::new(ProtoCompiler), qwerq_dashboard::dashboard());
     std::iter::once(http).chain(config.sqs_port.map(qwerq_sqs::front_end)).collect()
 }
 

@@ -107,10 +107,7 @@ fn no_descriptor_bytes_make_registration_panic() {
         }
     }
     drop(panic::take_hook());
-    let shown: Vec<String> = failures
-        .iter()
-        .map(|(words, bytes)| format!("{words}: {}", hex::encode(bytes)))
-        .collect();
+    let shown: Vec<String> = failures.iter().map(|(words, bytes)| format!("{words}: {}", hex::encode(bytes))).collect();
     assert!(failures.is_empty(), "{} of {mutants} mutants of seed {seed} panic:\n{}", failures.len(), shown.join("\n"));
     let _ = writeln!(std::io::stdout().lock(), "{mutants} mutants of {seeds} descriptor sets: {accepted} made a contract");
     assert!(accepted > mutants / 50, "only {accepted} of {mutants} mutants are contracts, so little was reached");

@@ -23,32 +23,33 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 
 /// A consumer, a reader of a stream, or a responder.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Consumer {
+#[allow(missing_docs, reason = "a comment on a field becomes part of the OpenAPI document")]
+pub struct Consumer {
     /// Number of its connection; `/api/v1/connections` has the same.
-    pub(crate) session: u64,
+    pub session: u64,
     /// The name of the client.
-    pub(crate) client: String,
+    pub client: String,
     /// Its number on that connection; a fetch that waits has none.
-    pub(crate) subscription: Option<u32>,
-    pub(crate) queue: String,
+    pub subscription: Option<u32>,
+    pub queue: String,
     /// Null for a reader without a group, and for a responder.
-    pub(crate) group: Option<String>,
+    pub group: Option<String>,
     /// `consume`, `fetch`, `read` or `serve`.
     #[schema(example = "consume")]
-    pub(crate) role: &'static str,
+    pub role: &'static str,
     /// Messages that it may hold; of a reader, what is left of its last grant.
-    pub(crate) prefetch: u32,
-    pub(crate) prefetch_bytes: u64,
+    pub prefetch: u32,
+    pub prefetch_bytes: u64,
     /// Messages that it works on at once; not known of readers and responders.
-    pub(crate) concurrency: Option<u32>,
+    pub concurrency: Option<u32>,
     /// Messages, or calls, that it holds.
-    pub(crate) in_flight: u64,
+    pub in_flight: u64,
     /// A lease of it expired, so it gets nothing until its connection sends a frame.
-    pub(crate) silent: bool,
+    pub silent: bool,
     /// The mean time from delivery to settlement of its recent messages. None before its first settlement.
-    pub(crate) settlement_ms: Option<u64>,
+    pub settlement_ms: Option<u64>,
     /// The same without the wait in its prefetch: the estimated time of its handler for one message.
-    pub(crate) handler_ms: Option<u64>,
+    pub handler_ms: Option<u64>,
 }
 
 impl From<ConsumerInfo> for Consumer {
@@ -109,7 +110,7 @@ pub(crate) async fn consumers(
 }
 
 /// Consumers and responders of the queues that `caller` may see, or of one of them.
-pub(crate) async fn all(state: &HttpState, caller: &Caller, queue: Option<&str>) -> Result<Vec<Consumer>, Problem> {
+pub async fn all(state: &HttpState, caller: &Caller, queue: Option<&str>) -> Result<Vec<Consumer>, Problem> {
     let found = state.broker.consumers(caller, queue).await;
     let found = found.ok_or_else(|| Problem::new(ErrorCode::Draining, "the broker is shutting down"))?;
     let connections = state.broker.connections();
@@ -139,20 +140,21 @@ pub(crate) async fn all(state: &HttpState, caller: &Caller, queue: Option<&str>)
 
 /// A client's connection.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Connection {
+#[allow(missing_docs, reason = "a comment on a field becomes part of the OpenAPI document")]
+pub struct Connection {
     /// Its number in this process.
-    pub(crate) session: u64,
+    pub session: u64,
     /// The address and port of the client.
     #[schema(example = "127.0.0.1:53412")]
-    pub(crate) peer: String,
+    pub peer: String,
     /// The name of the client.
-    pub(crate) client: String,
+    pub client: String,
     #[schema(format = DateTime)]
-    pub(crate) connected_at: String,
+    pub connected_at: String,
     /// Its subscriptions, fetches and responders.
-    pub(crate) consumers: usize,
+    pub consumers: usize,
     /// Messages and calls that it holds.
-    pub(crate) in_flight: u64,
+    pub in_flight: u64,
 }
 
 /// Every client's connection.
@@ -180,7 +182,7 @@ pub(crate) async fn connections(
 ///
 /// # Errors
 /// `forbidden` unless the caller is an admin, because the list shows the clients of all queues.
-pub(crate) fn connected(state: &HttpState, caller: &Caller, consumers: &[Consumer]) -> Result<Vec<Connection>, wire::Error> {
+pub fn connected(state: &HttpState, caller: &Caller, consumers: &[Consumer]) -> Result<Vec<Connection>, wire::Error> {
     state.broker.demand(caller, "connection.list", Right::Admin, "")?;
     let mut of_session = std::collections::BTreeMap::<u64, (usize, u64)>::new();
     for consumer in consumers {

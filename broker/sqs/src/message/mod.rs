@@ -52,4 +52,3 @@ pub(crate) fn uuid(id: u128) -> String {
 pub(crate) fn md5(bytes: &[u8]) -> String {
     hex::encode(Md5::digest(bytes))
 }
-

@@ -5,9 +5,8 @@
 use askama::Template;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
+use qwerq_http::dashboard;
 use qwerq_proto::{ErrorCode, wire};
-
-use crate::problem;
 
 /// The content security policy: scripts, styles and requests only from this origin, and nothing inline.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; form-action 'self'; \
@@ -199,7 +198,7 @@ impl ErrorPage {
 
 impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
-        let status = self.error.known_code().map_or(StatusCode::INTERNAL_SERVER_ERROR, problem::status);
+        let status = self.error.known_code().map_or(StatusCode::INTERNAL_SERVER_ERROR, dashboard::status);
         self.with_status(status)
     }
 }

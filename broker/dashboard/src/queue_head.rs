@@ -1,9 +1,8 @@
 //! The top of every page about one queue: its name, its kind, its problems, and the links to its other pages.
 
 use qwerq_broker::token::Right;
+use qwerq_http::dashboard::TroubleView;
 use qwerq_proto::{name, queue_option, wire};
-
-use crate::trouble::TroubleView;
 
 use super::frame::ErrorPage;
 use super::visit::Visit;

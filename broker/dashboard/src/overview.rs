@@ -8,10 +8,9 @@ use qwerq_broker::metrics::{GroupsOf, QueueStats};
 use qwerq_broker::quantity::{age, count};
 use qwerq_broker::token::Right;
 use qwerq_broker::troubles::{Checked, worse_first};
+use qwerq_http::dashboard::TroubleView;
 use serde::Deserialize;
 use utoipa::IntoParams;
-
-use crate::trouble::TroubleView;
 
 use super::asked::Asked;
 use super::chart::{self, History};

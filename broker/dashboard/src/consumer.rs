@@ -1,9 +1,8 @@
 //! Who consumes, reads and serves, as pages show it.
 
 use qwerq_broker::quantity::count;
+use qwerq_http::dashboard::{self, Consumer};
 use qwerq_proto::ErrorCode;
-
-use crate::api::clients::{self, Consumer};
 
 use super::chart::handler_time;
 use super::frame::ErrorPage;
@@ -40,7 +39,7 @@ impl From<Consumer> for ConsumerView {
 
 /// Those of a queue, or of all.
 pub(super) async fn of(visit: &Visit, queue: Option<&str>) -> Result<Vec<Consumer>, ErrorPage> {
-    clients::all(visit.state(), visit.caller(), queue)
+    dashboard::consumers(visit.state(), visit.caller(), queue)
         .await
         .map_err(|_| visit.refused(ErrorCode::Draining.with("The broker is shutting down.")))
 }

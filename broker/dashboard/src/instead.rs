@@ -3,7 +3,7 @@
 //! This applies only when a browser asks for a page. The responses of the API do not change.
 
 use axum::extract::Request;
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use qwerq_proto::ErrorCode;
@@ -11,13 +11,12 @@ use qwerq_proto::ErrorCode;
 use super::frame::{ErrorPage, Look};
 use super::sign_in;
 
-/// Middleware for the group of routes that has the dashboard's pages.
-pub(crate) async fn instead_of_problems(request: Request, next: Next) -> Response {
-    let is_page = *request.method() == Method::GET && accepts_html(request.headers()) && !request.uri().path().starts_with("/api/");
+/// Middleware for the requests in which a browser asks for a page.
+pub(super) async fn instead_of_problems(request: Request, next: Next) -> Response {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
     let look = Look::of(request.headers(), false);
     let response = next.run(request).await;
-    if !is_page || is_html(&response) {
+    if is_html(&response) {
         return response;
     }
     match response.status() {
@@ -42,10 +41,6 @@ pub(crate) async fn instead_of_problems(request: Request, next: Next) -> Respons
 
 fn in_words(look: Look, status: StatusCode, code: ErrorCode, text: &str) -> Response {
     ErrorPage { look, error: Box::new(code.with(text)) }.with_status(status)
-}
-
-fn accepts_html(headers: &HeaderMap) -> bool {
-    headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).is_some_and(|value| value.contains("text/html"))
 }
 
 fn is_html(response: &Response) -> bool {

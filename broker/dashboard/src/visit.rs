@@ -8,13 +8,11 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use qwerq_broker::front_end::{Broker, Caller, LocalSession, Role};
 use qwerq_broker::token::Right;
+use qwerq_http::HttpState;
+use qwerq_http::dashboard::{Problem, caller};
 use qwerq_proto::op::Operation;
 use qwerq_proto::{op, wire};
 use qwerq_web::server::Peer;
-
-use crate::HttpState;
-use crate::extract::caller;
-use crate::problem::Problem;
 
 use super::frame::{ErrorPage, Frame, Look, Section};
 use super::message::Readable;
@@ -30,11 +28,13 @@ impl FromRequestParts<HttpState> for Visit {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Visit, Problem> {
-        let look = Look::of(&parts.headers, !state.access().tokens().are_none());
+        let look = Look::of(&parts.headers, state.has_tokens());
         let caller = caller(parts)?;
-        let look = look.of_visitor(caller.who.is_admin()).in_cluster(state.broker.config().cluster.is_some());
+        let look = look.of_visitor(caller.who.is_admin());
+        let session = state.session(caller, "dashboard");
+        let look = look.in_cluster(session.broker().config().cluster.is_some());
         let look = look.encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));
-        Ok(Visit { session: state.session(caller, "dashboard"), look, state: state.clone() })
+        Ok(Visit { session, look, state: state.clone() })
     }
 }
 
@@ -88,7 +88,7 @@ impl Visit {
     pub(super) async fn contract(&mut self, queue: &str, version: u32) -> Option<Readable> {
         let contract = self.session.broker().contracts().get(queue).filter(|_| self.caller().who.knows(queue))?;
         let version = if version == 0 { contract.active() } else { contract.version(version) }?;
-        let typed = self.state.contracts.version(&mut self.session, queue, version.version).await;
+        let typed = self.state.contracts().version(&mut self.session, queue, version.version).await;
         Some(Readable { version: Arc::clone(version), message: typed.map(|typed| typed.types.message.clone()) })
     }
 

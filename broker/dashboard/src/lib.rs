@@ -1,7 +1,8 @@
-//! The dashboard: pages that the server renders, and that are readable without scripts. The scripts in broker/http/assets/ make all changes
+//! The dashboard: pages that the server renders, and that are readable without scripts. The scripts in assets/ make all changes
 //! through /api/v1. No page changes anything itself.
 //!
-//! A handler asks the broker through [`visit::Visit`], decides what to show, and fills a template from broker/http/templates/.
+//! A handler asks the broker through `visit::Visit`, decides what to show, and fills a template from templates/.
+//! `qwerq-http` serves the routes, and decides who may ask.
 
 mod action;
 mod asked;
@@ -49,15 +50,19 @@ mod streams;
 mod time;
 mod visit;
 
+use qwerq_http::HttpState;
+use qwerq_http::dashboard::Dashboard;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::HttpState;
-
-pub(super) use instead::instead_of_problems;
+/// The dashboard, for [`qwerq_http::front_end`].
+#[must_use]
+pub fn dashboard() -> Dashboard {
+    Dashboard { pages, open, instead_of_problems: |request, next| Box::pin(instead::instead_of_problems(request, next)) }
+}
 
 /// The pages that need the token or a login.
-pub(super) fn pages() -> OpenApiRouter<HttpState> {
+fn pages() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new()
         .routes(routes!(overview::overview))
         .routes(routes!(find::find))
@@ -84,6 +89,6 @@ pub(super) fn pages() -> OpenApiRouter<HttpState> {
 }
 
 /// The routes that a visitor needs before signing in.
-pub(super) fn open() -> OpenApiRouter<HttpState> {
+fn open() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(asset::asset)).routes(routes!(sign_in::sign_in))
 }

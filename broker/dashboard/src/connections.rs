@@ -3,8 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::{count, counted};
-
-use crate::api::clients::{Connection, connected};
+use qwerq_http::dashboard::{Connection, connected};
 
 use super::consumer::{self, ConsumerView};
 use super::frame::{ErrorPage, Frame, Section, page};
