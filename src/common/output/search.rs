@@ -16,6 +16,7 @@ pub struct SearchReport {
 
 impl SearchReport {
     /// It shows nothing before the first step.
+    #[expect(clippy::new_without_default, reason = "it begins to draw on the terminal")]
     pub fn new() -> SearchReport {
         SearchReport::on(progress::counter("{spinner} searching ({elapsed}){msg}", true))
     }
