@@ -29,7 +29,7 @@ struct SettingsPage {
 #[utoipa::path(get, path = "/settings", tag = "dashboard", responses((status = 200, description = "The page", body = String, content_type = "text/html")))]
 pub(super) async fn settings(visit: Visit) -> Result<Response, ErrorPage> {
     let config = visit.broker().config();
-    let groups = vec![durability(config), access(config, visit.state().access().tokens().are_none()), limits(config), defaults(config)];
+    let groups = vec![durability(config), access(config, !visit.state().has_tokens()), limits(config), defaults(config)];
     Ok(page(&SettingsPage { frame: visit.frame("Settings", Section::Settings), groups }))
 }
 

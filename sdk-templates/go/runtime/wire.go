@@ -871,12 +871,13 @@ type wireHistoryResponse struct {
 }
 
 type wireHistoryStep struct {
-	AtMS         uint64 `wire:"1,at_ms"`
-	Backlog      uint64 `wire:"2,backlog"`
-	OldestWaitMS uint64 `wire:"3,oldest_wait_ms"`
-	Published    uint64 `wire:"4,published"`
-	Acked        uint64 `wire:"5,acked"`
-	Failed       uint64 `wire:"6,failed"`
+	AtMS         uint64  `wire:"1,at_ms"`
+	Backlog      uint64  `wire:"2,backlog"`
+	OldestWaitMS uint64  `wire:"3,oldest_wait_ms"`
+	Published    uint64  `wire:"4,published"`
+	Acked        uint64  `wire:"5,acked"`
+	Failed       uint64  `wire:"6,failed"`
+	HandlerMS    *uint64 `wire:"7,handler_ms"`
 }
 
 type wireHistoryMark struct {
