@@ -65,7 +65,7 @@ fn the_reference_says_what_the_help_says() {
 /// The arguments of every `qwer-q` in shell text, as far as quotes, pipes, redirections and comments go.
 fn commands(text: &str) -> Vec<Vec<String>> {
     let mut commands = Vec::new();
-    for line in text.lines() {
+    for line in text.replace(" 2>&1", "").lines() {
         let mut words: Vec<String> = Vec::new();
         let mut quote = None;
         let mut inside = false;

@@ -89,7 +89,7 @@ pub(crate) const AREAS: &[Area] = &[
         others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests],
         ..NOTHING
     },
-    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli"], ..NOTHING },
+    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli", "qwerq-demo"], ..NOTHING },
     Area {
         name: "http",
         crates: &["qwerq-dashboard", "qwerq-http", "qwerq-json", "qwerq-web"],
@@ -98,7 +98,7 @@ pub(crate) const AREAS: &[Area] = &[
         ..NOTHING
     },
     Area { name: "sqs", crates: &["qwerq-sqs"], needs: &[SQS_SDKS], ..NOTHING },
-    Area { name: "cluster", broker_modules: &["cluster"], needs: &[PYTHON, TYPESCRIPT], ..NOTHING },
+    Area { name: "cluster", broker_modules: &["cluster", "runtime"], needs: &[PYTHON, TYPESCRIPT], ..NOTHING },
     Area {
         name: "docs",
         crates: &["example-orders", "example-pricing", "example-replay", "example-shop-consumer", "example-shop-publisher", "xtask"],
