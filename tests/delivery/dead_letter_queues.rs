@@ -68,7 +68,7 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
     contains_all(&stderr(&broker.run(&["dlq", "list", "failed"])), &["qwer-q dlq list orders"]);
     let [source, target] = ["orders", "failed"].map(|queue| broker.get(&format!("/queues/{queue}/dead-letters")).1);
     assert!(source.contains("o2") && !source.contains("No dead letters"), "{source}");
-    contains_all(&target, &["No dead letters of its own", "href=\"/queues/mails/dead-letters\""]);
+    contains_all(&target, &["No dead letters of its own", "href=\"/queues/mails?state=dead\""]);
 
     contains_all(&stderr(&broker.run(&["dlq", "redrive", "failed"])), &["qwer-q dlq redrive orders"]);
     run(&broker, "dlq redrive orders");

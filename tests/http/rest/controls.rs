@@ -77,7 +77,7 @@ fn a_pause_and_a_limit_show_in_the_metrics_and_blame_no_consumer() {
     assert!(get(&broker, "/").text().contains("no consumer"));
     post(&broker, &format!("{QUEUE}/groups/idle/pause"), &json!({})).ok();
     let page = get(&broker, "/");
-    assert!(page.text().contains("1 group paused") && !page.text().contains("no consumer"), "{}", page.text());
+    assert!(page.text().contains("idle</bdi>) is paused") && !page.text().contains("no consumer"), "{}", page.text());
     post(&broker, &format!("{QUEUE}/groups/crm/pause"), &json!({})).ok();
     assert_eq!([of("paused"), of("at_limit"), broker.metric("qwerq_queue_paused{queue=\"q\"}")], [1.0, 0.0, 0.0]);
 }

@@ -23,7 +23,10 @@ fn delayed_messages_are_listed_by_due_time_and_cancelled_by_key_or_id() {
     list("after=yesterday").problem(400, "invalid-argument");
 
     let page = get(&broker, "/queues/orders/delayed");
-    contains_all(page.text(), &["3 delayed messages", "delay key early", "Cancel message", early["id"].as_str().expect("an id")]);
+    contains_all(
+        page.text(),
+        &["<span>Delayed</span> <b>3</b>", "delay key early", "Cancel message", early["id"].as_str().expect("an id")],
+    );
     assert!(!page.text().contains("<b>late"));
 
     let cancel = |body| post(&broker, "/api/v1/queues/orders/delayed/cancel", &body);
