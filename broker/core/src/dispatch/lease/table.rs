@@ -160,6 +160,7 @@ impl Leases {
     }
 
     /// A number for the next lease: higher than all before it, and with a free slot.
+    #[inline]
     pub(crate) fn next_number(&mut self) -> u64 {
         if self.count * 4 >= self.slots.0.len() * 3 {
             self.grow();
@@ -172,6 +173,7 @@ impl Leases {
         }
     }
 
+    #[cold]
     fn grow(&mut self) {
         let length = (self.slots.0.len() * 2).max(16);
         let mut slots = LeaseSlots((0..length).map(|_| None).collect());
@@ -225,6 +227,7 @@ impl Leases {
     }
 
     /// Appends a lease to the timer list of its duration.
+    #[inline]
     fn start_timer(&mut self, number: u64) {
         let slot = self.slots.get(number).expect("the caller has just found it");
         let (deadline, length_ms) = (slot.lease.deadline, slot.length_ms);
@@ -235,6 +238,7 @@ impl Leases {
         self.slots.link(ListKind::Length, &mut timers.leases, number);
     }
 
+    #[inline]
     fn stop_timer(&mut self, number: u64) {
         let Some(slot) = self.slots.get(number).filter(|slot| !slot.lease.settling) else { return };
         let (link, length_ms) = (slot.links[ListKind::Length as usize], slot.length_ms);

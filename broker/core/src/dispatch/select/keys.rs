@@ -3,10 +3,11 @@
 //! A message takes its key when the cursor passes it, and holds it until it is settled. `eligibility.rs` moves the cursor.
 //! A purge may settle more holders than one step can release. They are *stale* until then, and the group delivers nothing.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::dispatch::select::held_keys::HeldKeys;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::Seq;
@@ -17,7 +18,7 @@ use crate::partitioned_map::PartitionedMap;
 pub(crate) struct Keys {
     locks: PartitionedMap<KeyLock>,
     /// The key that a message holds.
-    held: BTreeMap<Seq, u64>,
+    held: HeldKeys,
     /// Messages that wait, of all keys.
     waiting: u64,
     /// All holders below are settled. 0: there is no such holder.
@@ -65,7 +66,7 @@ impl Keys {
 
     /// Whether other messages wait for this one.
     pub(crate) fn is_awaited(&self, seq: Seq) -> bool {
-        self.held.get(&seq).is_some_and(|key| self.waiting_for(*key) > 0)
+        self.held.get(seq).is_some_and(|key| self.waiting_for(key) > 0)
     }
 
     /// Whether a settled message may still hold a key.
@@ -86,7 +87,7 @@ impl Keys {
 
     /// The next stale holder. The caller passes its key on.
     pub(crate) fn next_stale(&mut self) -> Option<Seq> {
-        let next = self.stale.pop().or_else(|| self.held.keys().next().copied().filter(|seq| *seq < self.stale_below));
+        let next = self.stale.pop().or_else(|| self.held.first().filter(|seq| *seq < self.stale_below));
         if next.is_none() {
             self.stale_below = 0;
         }
@@ -95,7 +96,7 @@ impl Keys {
 
     /// Frees up to `count` locks of a table that is no longer used. Returns whether any are left.
     pub(crate) fn free(&mut self, count: u64) -> bool {
-        (0..count).map_while(|_| self.held.pop_first()).for_each(|(_, key)| self.locks.remove(key));
+        (0..count).map_while(|_| self.held.remove(self.held.first()?)).for_each(|key| self.locks.remove(key));
         !self.held.is_empty()
     }
 
@@ -125,7 +126,7 @@ impl Keys {
 
     /// Takes its key from a message, and gives it to the next one, if there is one.
     pub(crate) fn pass_on(&mut self, seq: Seq) -> Option<(PlaceInLine, Slot)> {
-        let key = self.held.remove(&seq)?;
+        let key = self.held.remove(seq)?;
         let lock = self.locks.get_mut(key).expect("a held key has a lock");
         let Some(Waiter(next, lane)) = lock.waiting.pop_front() else {
             self.locks.remove(key);
