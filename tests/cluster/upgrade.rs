@@ -38,7 +38,7 @@ impl Rollout {
     fn publish_and_check(&mut self) {
         self.load.go_on_for(100);
         let text = format!("message-{}", self.backlog.len());
-        let published = self.nodes.run_anywhere(&["publish", "backlog", &format!("\"{text}\""), "--idempotency-key", &text]);
+        let published = self.nodes.run_anywhere(&["publish", "backlog", &text, "--idempotency-key", &text]);
         assert!(published.status.success(), "{}", stderr(&published));
         self.backlog.push(text);
 
