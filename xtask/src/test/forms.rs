@@ -97,6 +97,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "contracts::text::visibility_option_imports",
             "docs::compose::",
             "docs::consistency::prometheus_takes_the_configuration",
+            "docs::pages::every_command_does_what_the_readme_shows",
             "http::metrics::alerts_fire_",
             "http::metrics::panels_show_",
             "http::metrics::promtool_",
