@@ -11,8 +11,10 @@ use anyhow::{Result, ensure};
 /// Names the files that have tests, of which the binary has none.
 pub(super) fn check(roots: &[(PathBuf, Vec<String>)]) -> Result<()> {
     let mut unseen = Vec::new();
-    for (root, tests) in roots.iter().filter(|(root, _)| root.ends_with("main.rs") || root.ends_with("lib.rs")) {
-        for file in rust_files(root.parent().unwrap_or(root))? {
+    let with_modules = || roots.iter().filter(|(root, _)| root.ends_with("main.rs") || root.ends_with("lib.rs"));
+    let folders: Vec<&Path> = with_modules().filter_map(|(root, _)| root.parent()).collect();
+    for (root, tests) in with_modules() {
+        for file in rust_files(root.parent().unwrap_or(root), &folders)? {
             let is_root = roots.iter().any(|(root, _)| *root == file);
             let text = fs::read_to_string(&file)?;
             let functions = test_functions(&text);
@@ -26,12 +28,13 @@ pub(super) fn check(roots: &[(PathBuf, Vec<String>)]) -> Result<()> {
     Ok(())
 }
 
-fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
+/// The files below `folder`, except those in the folders of other binaries: a crate may lie in the folder of another.
+fn rust_files(folder: &Path, others: &[&Path]) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        if entry.file_type()?.is_dir() && entry.file_name() != "node_modules" {
-            files.extend(rust_files(&entry.path())?);
+        if entry.file_type()?.is_dir() && entry.file_name() != "node_modules" && !others.contains(&entry.path().as_path()) {
+            files.extend(rust_files(&entry.path(), others)?);
         } else if entry.path().extension().is_some_and(|extension| extension == "rs") {
             files.push(entry.path());
         }
@@ -65,5 +68,17 @@ mod tests {
         let error = check(&[(main.clone(), vec!["a::runs".to_owned()])]).unwrap_err().to_string();
         assert!(error.ends_with("b.rs") && !error.contains("a.rs") && !error.contains("support.rs"), "{error}");
         check(&[(main, vec!["a::runs".to_owned(), "b::left_out".to_owned()])]).unwrap();
+    }
+
+    #[test]
+    fn the_files_of_a_crate_inside_of_another_count_for_the_inner_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let (outer, inner) = (folder.path().join("main.rs"), folder.path().join("inner/lib.rs"));
+        fs::create_dir(folder.path().join("inner")).unwrap();
+        fs::write(folder.path().join("inner/a.rs"), "#[test]\nfn runs() {}\n").unwrap();
+
+        check(&[(outer.clone(), Vec::new()), (inner.clone(), vec!["a::runs".to_owned()])]).unwrap();
+        check(&[(outer.clone(), Vec::new()), (inner, Vec::new())]).unwrap_err();
+        check(&[(outer, Vec::new())]).unwrap_err();
     }
 }
