@@ -17,6 +17,8 @@ pub struct ContractSource {
     pub message_type: String,
     /// Full name of the reply type, for queues that answer a CALL.
     pub reply_type: Option<String>,
+    /// Full name of the type that a handler returns with its ack. A contract has at most one of `reply_type` and this.
+    pub result_type: Option<String>,
     /// The registry's content address of the contract; [`UNKNOWN_FINGERPRINT`] when no broker has computed it yet.
     pub fingerprint: [u8; 32],
     /// A `google.protobuf.FileDescriptorSet` with all imports.

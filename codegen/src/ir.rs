@@ -58,6 +58,8 @@ pub(crate) struct QueueContract {
     /// Full name, without a leading dot; the type is in `Model::files` or well known.
     pub(crate) message_type: String,
     pub(crate) reply_type: Option<String>,
+    /// What a handler returns with its ack. Only a contract without a reply has it.
+    pub(crate) result_type: Option<String>,
     /// The fields that its consumers read; `None`: all.
     pub(crate) reads: Option<Vec<String>>,
     /// The rpc that it is, if it is one of a service.
@@ -85,6 +87,7 @@ impl Model {
                 fingerprint: source.fingerprint,
                 message_type: source.message_type.clone(),
                 reply_type: source.reply_type.clone(),
+                result_type: source.result_type.clone(),
                 reads: None,
                 rpc: Rpc::of(source),
             })

@@ -130,6 +130,7 @@ struct LockedContract {
     version: u32,
     message_type: String,
     reply_type: Option<String>,
+    result_type: Option<String>,
     fingerprint: String,
     files: Vec<String>,
 }
@@ -273,6 +274,10 @@ impl Lock {
             if let Some(reply_type) = &contract.reply_type {
                 line("reply_type", quoted(reply_type));
             }
+            // A key and no comment: an older version must refuse a contract whose fingerprint it cannot compute.
+            if let Some(result_type) = &contract.result_type {
+                line("result_type", quoted(result_type));
+            }
             line("fingerprint", quoted(&hex::encode(contract.fingerprint)));
             let names: String = files.iter().map(|name| format!("    {},\n", quoted(name))).collect();
             line("files", format!("[\n{names}]"));
@@ -345,6 +350,7 @@ impl Files {
             version: locked.version,
             message_type: locked.message_type,
             reply_type: locked.reply_type,
+            result_type: locked.result_type,
             fingerprint,
             descriptor_set: set.encode_to_vec().into(),
         })

@@ -21,6 +21,7 @@ fn contract(queue: &str, version: u32, message: &str, text: &str) -> ContractSou
         version,
         message_type: message.to_owned(),
         reply_type: None,
+        result_type: None,
         fingerprint: [0xab; 32],
         descriptor_set: compiled.descriptor_set.into(),
     }

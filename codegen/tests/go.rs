@@ -198,6 +198,7 @@ fn a_file_that_only_brings_options_is_not_emitted() {
         version: 3,
         message_type: "shop.v1.Order".to_owned(),
         reply_type: None,
+        result_type: None,
         fingerprint: [7; 32],
         descriptor_set: compiled.descriptor_set.into(),
     };

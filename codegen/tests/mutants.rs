@@ -61,6 +61,7 @@ fn generated(file: &Path, bytes: &[u8]) -> bool {
         version: 1,
         message_type: message_type.clone(),
         reply_type: None,
+        result_type: None,
         fingerprint: UNKNOWN_FINGERPRINT,
         descriptor_set: compiled.descriptor_set.into(),
     });

@@ -43,6 +43,7 @@ const QUEUE: &[Key] = &[
     key("name", Shape::Text, "The name of the queue. For a service: what the names of its queues have before the dot.", &[]),
     key("message", Shape::Text, "The full name of the message type of the contract, such as shop.v1.Order.", &["type", "contract"]),
     key("reply", Shape::Text, "The full name of the message type of replies to calls.", &[]),
+    key("result", Shape::Text, "The full name of the message type that a handler returns when it has processed a message.", &["returns"]),
     key("service", Shape::Text, "The full name of a service. Each of its rpcs is a queue.", &[]),
     key("proto", Shape::Text, "The file that defines the message or service, if several files do.", &[]),
     key(

@@ -45,6 +45,8 @@ pub enum Carried {
         message: Spanned<String>,
         /// The full name of the type of replies.
         reply: Option<Spanned<String>>,
+        /// The full name of the type of results. It excludes `reply`.
+        result: Option<Spanned<String>>,
     },
     /// A service, which is a queue for each rpc.
     Service(Spanned<String>),
@@ -104,7 +106,8 @@ pub(super) fn queues(list: Option<Value<'_>>, mistakes: &mut Vec<Mistake>) -> Ve
 
 fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     let [has_name, has_message, has_service] = ["name", "message", "service"].map(|key| table.has(key));
-    let [name, message, reply, service, proto] = ["name", "message", "reply", "service", "proto"].map(|key| table.text(key));
+    let [name, message, reply, result, service, proto] =
+        ["name", "message", "reply", "result", "service", "proto"].map(|key| table.text(key));
     let options = table.options();
     let [sqs_attributes, sqs_tags] = ["sqs_attributes", "sqs_tags"].map(|key| attributes(table, key));
     let groups = each(table.take("group"), Section::Group, table.mistakes, group);
@@ -115,16 +118,24 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     match (has_message, has_service) {
         (true, true) => table.note(at, "`message` and `service` exclude each other", "remove one of them"),
         (false, true) if reply.is_some() => table.note(at, "`service` says what its rpcs reply, so there is no `reply`", "remove `reply`"),
+        (false, true) if result.is_some() => table.note(at, "the rpcs of a `service` reply, so there is no `result`", "remove `result`"),
+        (true, false) if reply.is_some() && result.is_some() => table.note(
+            at,
+            "`reply` and `result` exclude each other",
+            "keep `reply` for a queue that is called, or `result` for one that stores its messages",
+        ),
         (false, true) if !groups.is_empty() || !schedules.is_empty() => table.note(
             at,
             "a service is several queues, so it cannot have groups or schedules",
             "give each rpc a [[queue]] of its own, with `name`, `message` and `reply`",
         ),
-        (false, false) if reply.is_some() || proto.is_some() => table.missing("`message`", "add `message = \"shop.v1.Order\"`"),
+        (false, false) if reply.is_some() || result.is_some() || proto.is_some() => {
+            table.missing("`message`", "add `message = \"shop.v1.Order\"`")
+        }
         (_, false) if !has_name => table.missing("`name`", "add `name = \"orders\"`"),
         _ => {}
     }
-    let carried = message.map(|message| Carried::Message { message, reply }).or(service.map(Carried::Service));
+    let carried = message.map(|message| Carried::Message { message, reply, result }).or(service.map(Carried::Service));
     let queue = QueueConfig { name, carried, proto, options, sqs_attributes, sqs_tags, groups, schedules };
     if let Some(name) = queue.name.as_ref().filter(|_| queue.has_settings()) {
         check_name(table, "queue", name);

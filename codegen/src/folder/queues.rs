@@ -22,7 +22,7 @@ pub(super) type Found = (ContractSource, Vec<(String, String)>);
 /// What a `[[queue]]` may mean: contracts, and the file that they come from.
 struct Definition {
     file: String,
-    /// The file that the reply comes from, where that is another one.
+    /// The file that the reply or result comes from, where that is another one.
     reply_file: Option<String>,
     closure: Rc<Closure>,
     rpcs: Vec<Rpc>,
@@ -34,7 +34,7 @@ impl Definition {
     }
 }
 
-/// One queue of a definition: its name, message and reply.
+/// One queue of a definition: its name, its message, and its reply or result.
 type Rpc = (String, String, Option<String>);
 
 /// The contracts of a `[[queue]]`, which are several for a service, or none. Warnings go to `warnings`.
@@ -52,7 +52,9 @@ pub(super) fn contracts(
     }
     let (named, mut definitions) = match &queue.carried {
         None => return Ok(Vec::new()),
-        Some(Carried::Message { message, reply }) => (message, messages(files, config, queue, message, reply.as_ref())?),
+        Some(Carried::Message { message, reply, result }) => {
+            (message, messages(files, config, queue, message, reply.as_ref().or(result.as_ref()))?)
+        }
         Some(Carried::Service(service)) => (service, rpcs(files, config, queue, service, warnings)?),
     };
     // Of equal ones the file counts that lies where its package says, and not its copy.
@@ -74,18 +76,24 @@ pub(super) fn contracts(
     }
     let descriptor_set = first.closure.descriptor_set();
     let texts: Vec<(String, String)> = first.closure.texts.clone().into_iter().collect();
-    let found = |(queue, message_type, reply_type)| {
+    let found = |(name, message_type, answer): Rpc| {
+        let (reply_type, result_type) = if has_result(queue) { (None, answer) } else { (answer, None) };
         let contract = ContractSource {
-            queue,
+            queue: name,
             version: 0,
             message_type,
             reply_type,
+            result_type,
             fingerprint: UNKNOWN_FINGERPRINT,
             descriptor_set: descriptor_set.clone(),
         };
         (contract, texts.clone())
     };
     Ok(first.rpcs.into_iter().map(found).collect())
+}
+
+fn has_result(queue: &QueueConfig) -> bool {
+    matches!(queue.carried, Some(Carried::Message { result: Some(_), .. }))
 }
 
 fn is_chosen(file: &FolderFile, queue: &QueueConfig) -> bool {
@@ -101,7 +109,7 @@ fn folder(file: &str) -> &str {
     file.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
-/// Every definition of a message, with one of its reply.
+/// Every definition of a message, with one of its reply or result.
 fn messages(
     files: &Files,
     config: &Config,
@@ -156,9 +164,10 @@ fn messages(
         }
     }
     if definitions.is_empty() {
-        let what = format!("no file of the folder defines the reply type {}", reply.get_ref());
+        let (key, example) = if has_result(queue) { ("result", "Invoice") } else { ("reply", "Quote") };
+        let what = format!("no file of the folder defines the {key} type {}", reply.get_ref());
         return Err(Diagnostic { place: Some(config.place(reply)), ..Diagnostic::error(what) }
-            .help("write the full name, package included: `reply = \"shop.v1.Quote\"`"));
+            .help(format!("write the full name, package included: `{key} = \"shop.v1.{example}\"`")));
     }
     Ok(definitions)
 }

@@ -28,7 +28,7 @@ use crate::{
 pub(crate) struct Linked {
     /// Sorted by path.
     pub(crate) files: Vec<LinkedFile>,
-    /// For each contract, by queue: the files that define its message and its reply.
+    /// For each contract, by queue: the files that define its message, and its reply or result.
     pub(crate) contracts: BTreeMap<String, ContractFiles>,
 }
 
@@ -37,6 +37,7 @@ pub(crate) struct Linked {
 pub(crate) struct ContractFiles {
     pub(crate) message: usize,
     pub(crate) reply: Option<usize>,
+    pub(crate) result: Option<usize>,
 }
 
 /// One .proto file.
@@ -93,7 +94,8 @@ impl Linked {
             let source =
                 sources.iter().find(|source| source.queue.as_deref() == Some(&contract.queue)).expect("every contract is a source");
             let of = |name: &String| at(source, source.file_of_message(name).expect("looked up when the schema was resolved"));
-            (contract.queue.clone(), ContractFiles { message: of(&contract.message_type), reply: contract.reply_type.as_ref().map(of) })
+            let (reply, result) = (contract.reply_type.as_ref().map(of), contract.result_type.as_ref().map(of));
+            (contract.queue.clone(), ContractFiles { message: of(&contract.message_type), reply, result })
         });
         Some(Linked { files, contracts: contracts.collect() })
     }

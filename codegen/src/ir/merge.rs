@@ -128,7 +128,7 @@ pub(super) fn sources(request: &Request, diagnostics: &mut Diagnostics) -> (Vec<
         };
         source.queue = Some(contract.queue.clone());
         let mut roots = BTreeSet::new();
-        for full_name in [Some(&contract.message_type), contract.reply_type.as_ref()].into_iter().flatten() {
+        for full_name in [Some(&contract.message_type), contract.reply_type.as_ref(), contract.result_type.as_ref()].into_iter().flatten() {
             match source.file_of_message(full_name) {
                 Some(file) => {
                     roots.insert(file);

@@ -57,7 +57,10 @@ pub(crate) fn files(request: &Request, schema: &Model, diagnostics: &mut Diagnos
         });
     }
     // A queue may carry a well-known type, whose file the schema does not have.
-    let carried = schema.contracts.iter().flat_map(|contract| std::iter::once(&contract.message_type).chain(&contract.reply_type));
+    let carried = schema
+        .contracts
+        .iter()
+        .flat_map(|contract| std::iter::once(&contract.message_type).chain(&contract.reply_type).chain(&contract.result_type));
     for name in carried.filter_map(|full_name| defines.get(full_name.as_str())).map(|name| (*name).to_owned()) {
         if !files.contains_key(&name)
             && let Some(file) = known.get(&name).and_then(|(_, raw)| read(raw, diagnostics))

@@ -16,6 +16,7 @@ fn contract(queue: &str, files: &[Bytes]) -> ContractSource {
         version: 3,
         message_type: "shop.Order".to_owned(),
         reply_type: (queue == "pricing").then(|| "shop.Quote".to_owned()),
+        result_type: None,
         fingerprint: [0xa5; 32],
         descriptor_set: RawFiles { file: files.to_vec() }.encode_to_vec().into(),
     }

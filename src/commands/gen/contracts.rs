@@ -69,6 +69,7 @@ pub(super) async fn of_broker(broker: &BrokerArgs, wants: impl Fn(&str) -> bool,
             version: version.version,
             message_type: version.message_type,
             reply_type: Some(version.reply_type).filter(|name| !name.is_empty()),
+            result_type: None,
             fingerprint,
             descriptor_set: schema.descriptor_set,
         });

@@ -199,7 +199,14 @@ impl Types<'_> {
 
     /// The contracts that queues have here, as far as their types are defined.
     fn carried(&self, queues: &[ContractSource]) -> BTreeMap<String, ContractSource> {
-        let of = |queue: &ContractSource| self.contract(&queue.queue, &queue.message_type, queue.reply_type.as_deref());
+        let of = |queue: &ContractSource| {
+            let contract =
+                self.contract(&queue.queue, &queue.message_type, queue.reply_type.as_deref().or(queue.result_type.as_deref()))?;
+            if queue.result_type.is_none() {
+                return Some(contract);
+            }
+            Some(ContractSource { reply_type: None, result_type: contract.reply_type.clone(), ..contract })
+        };
         queues.iter().filter_map(of).map(|contract| (contract.queue.clone(), contract)).collect()
     }
 
@@ -232,6 +239,7 @@ impl Types<'_> {
             version: 0,
             message_type: message_type.to_owned(),
             reply_type: reply.map(|(reply, _)| reply.to_owned()),
+            result_type: None,
             fingerprint: UNKNOWN_FINGERPRINT,
             descriptor_set: set.encode_to_vec().into(),
         })
