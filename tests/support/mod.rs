@@ -26,6 +26,7 @@ pub(crate) mod nodes;
 pub(crate) mod page;
 pub(crate) mod patience;
 pub(crate) mod payloads;
+pub(crate) mod postgres;
 pub(crate) mod program;
 pub(crate) mod project;
 pub(crate) mod protection;

@@ -89,7 +89,7 @@ pub(crate) const AREAS: &[Area] = &[
         others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests],
         ..NOTHING
     },
-    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli", "qwerq-demo"], ..NOTHING },
+    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli", "qwerq-demo", "qwerq-outbox"], ..NOTHING },
     Area {
         name: "http",
         crates: &["qwerq-dashboard", "qwerq-http", "qwerq-json", "qwerq-web"],
