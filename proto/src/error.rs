@@ -110,6 +110,8 @@ codes! {
     MessageNotFound = 1033, "message-not-found", "The queue stores no message at that position, or with that id.";
     WrongMessageState = 1034, "wrong-message-state", "The request does not fit the state of the message in its group.";
     GroupNotDeclared = 1036, "group-not-declared", "The queue has no such group, and its consumers may not create one.";
+    RecordsOff = 1037, "records-off", "The queue keeps no records, so nobody can wait for one of its messages.";
+    MessageFailed = 1038, "message-failed", "The awaited message became a dead letter, was dropped, or has expired.";
     SchemaViolation = 1101, "schema-violation", "The payload breaks the queue's contract.";
     ContractRequired = 1102, "contract-required", "Strict mode: the queue has no contract.";
     SchemaNotFound = 1103, "schema-not-found", "The queue has no contract, or not that version of it.";

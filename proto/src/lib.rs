@@ -21,6 +21,7 @@ pub mod queue_update;
 pub mod rate;
 pub mod secret;
 pub mod size;
+pub mod tracked;
 
 /// The protobuf messages that frames carry, generated from `proto/qwerq/v1/wire.proto`; payloads are [`bytes::Bytes`].
 #[rustfmt::skip]
@@ -94,6 +95,15 @@ pub const LANE_BY_BYTES_MAX: usize = 256;
 /// Longest delay key, in bytes.
 pub const DELAY_KEY_BYTES_MAX: usize = 256;
 
+/// Largest result in an ack, in bytes.
+pub const RESULT_BYTES_MAX: usize = 64 << 10;
+
+/// How much of the text of a PROGRESS the broker keeps, in bytes.
+pub const PROGRESS_TEXT_BYTES_MAX: usize = 256;
+
+/// Longest value that FIND looks for, in bytes.
+pub const FIND_VALUE_BYTES_MAX: usize = 1024;
+
 /// The highest priority. The lowest is 0.
 pub const PRIORITY_MAX: u8 = 9;
 
@@ -102,6 +112,9 @@ pub const PRIORITY_DEFAULT: u8 = 4;
 
 /// The rule of a finding that says that a version of a contract lacks the field of `lane_by`. `force` does not pass it.
 pub const LANE_RULE: &str = "lane-field";
+
+/// The rule of a finding that says that a version of a contract lacks the field of `find_by`. `force` does not pass it.
+pub const FIND_RULE: &str = "find-field";
 
 /// The rule of a finding that says that a version of a contract refuses the message of a schedule. `force` does not pass it.
 pub const SCHEDULE_RULE: &str = "schedule-message";

@@ -414,6 +414,36 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         field: Field::Text(|options| &mut options.lane_rate),
         scope: Scope::Group,
     },
+    QueueOption {
+        number: 32,
+        name: "keep_finished_ms",
+        flag: Some("keep-finished"),
+        kind: ValueKind::DurationOrNone,
+        default: "none",
+        sentence: "How long the queue keeps a record of each finished message, with its result.",
+        field: Field::U64(|options| &mut options.keep_finished_ms),
+        scope: Scope::Queue,
+    },
+    QueueOption {
+        number: 33,
+        name: "keep_finished_bytes",
+        flag: Some("keep-finished-bytes"),
+        kind: ValueKind::Size,
+        default: "1GiB",
+        sentence: "Most bytes in the records of finished messages. Then the oldest ones go.",
+        field: Field::U64(|options| &mut options.keep_finished_bytes),
+        scope: Scope::Queue,
+    },
+    QueueOption {
+        number: 34,
+        name: "find_by",
+        flag: Some("find-by"),
+        kind: ValueKind::FieldPath,
+        default: "none",
+        sentence: "The field of the contract by which a message is found, such as order_id, or none for its ordering key.",
+        field: Field::Text(|options| &mut options.find_by),
+        scope: Scope::Queue,
+    },
 ];
 
 impl ValueKind {

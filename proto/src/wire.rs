@@ -386,6 +386,13 @@ pub struct Settle {
     /// NACK and REJECT: where the handler failed. A dead letter has the first 4 KiB of it in the header `qwerq-stack`.
     #[prost(string, tag = "8")]
     pub stack: ::prost::alloc::string::String,
+    /// ACK of exactly one lease: what the handler returned. It may have no bytes. The message's record keeps it. A result above 64 KiB, or
+    /// one that breaks the contract's result type, makes the ACK a REJECT, and `refused` says why. Needs `0.1.1`.
+    #[prost(bytes = "bytes", optional, tag = "9")]
+    pub result: ::core::option::Option<::prost::bytes::Bytes>,
+    /// With `result`: the fingerprint of the handler's contract version. Empty or unknown: the broker validates against the active version.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub contract: ::prost::bytes::Bytes,
 }
 /// RECALL: the broker asks for messages that wait in the client, or says that it has taken messages back.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -617,6 +624,9 @@ pub struct SchemaRegister {
     /// Sets the queue's option `rules` in the same step. Empty: it stays as it is. Needs `values`.
     #[prost(string, tag = "9")]
     pub rules: ::prost::alloc::string::String,
+    /// The full name of the message type of the results in acks. Empty: none. Set this field or `reply_type`, not both. Needs `0.1.1`.
+    #[prost(string, tag = "10")]
+    pub result_type: ::prost::alloc::string::String,
 }
 /// A .proto file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -680,6 +690,9 @@ pub struct SchemaResponse {
     /// SCHEMA_REGISTER: value rules that make no sense and that the broker leaves out, each with its file and line.
     #[prost(string, repeated, tag = "12")]
     pub rule_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// SCHEMA_REGISTER: sentences for people, for example that the queue keeps no records and so no results.
+    #[prost(string, repeated, tag = "13")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A difference between two versions that breaks a client, or may surprise one.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -838,6 +851,9 @@ pub struct SchemaVersion {
     /// The broker refuses the publishers of this version.
     #[prost(bool, tag = "9")]
     pub retired: bool,
+    /// The message type of results. Empty: none. A version has at most one of `reply_type` and `result_type`.
+    #[prost(string, tag = "10")]
+    pub result_type: ::prost::alloc::string::String,
 }
 /// SCHEMA_LIST: asks for contracts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -928,6 +944,12 @@ pub struct QueueOptions {
     pub dead_letter_queue: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "31")]
     pub on_unmatched: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "32")]
+    pub keep_finished_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "33")]
+    pub keep_finished_bytes: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "34")]
+    pub find_by: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// QUEUE_CREATE: creates a queue. If it exists with the same options, that is no error. With other options the reply is `queue-exists`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -955,7 +977,7 @@ pub struct QueueUpdate {
     #[prost(string, repeated, tag = "4")]
     pub removed_labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// QUEUE_INFO, QUEUE_PURGE, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE and SCHEMA_CLIENTS: names a queue.
+/// QUEUE_INFO, QUEUE_PURGE, RECORDS_PURGE, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE and SCHEMA_CLIENTS: names a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueName {
     /// The name of the queue.
@@ -1062,6 +1084,9 @@ pub struct QueueInfo {
     /// Those of them that the queue has dropped. The others became dead letters.
     #[prost(uint64, tag = "16")]
     pub unmatched_dropped: u64,
+    /// Its records of finished messages. Absent: it keeps none and has none.
+    #[prost(message, optional, tag = "17")]
+    pub records: ::core::option::Option<RecordsInfo>,
 }
 /// A consumer group with its numbers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1088,7 +1113,7 @@ pub struct GroupInfo {
     #[prost(uint64, tag = "7")]
     pub blocked_keys: u64,
 }
-/// QUEUE_PURGED: the reply to QUEUE_PURGE and DEAD_LETTERS_PURGE.
+/// QUEUE_PURGED: the reply to QUEUE_PURGE, RECORDS_PURGE and DEAD_LETTERS_PURGE.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Purged {
     /// How many messages were removed.
@@ -1901,6 +1926,261 @@ pub struct MessageInfo {
     /// The search for an id has not ended, and the other fields are empty. Ask again with this `from_seq`.
     #[prost(uint64, optional, tag = "3")]
     pub next_seq: ::core::option::Option<u64>,
+}
+/// The records of a queue's finished messages.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordsInfo {
+    /// How many there are.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// Their size.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// How far back they reach: when the message of the oldest one ended. Absent: there is none.
+    #[prost(uint64, optional, tag = "3")]
+    pub oldest_ms: ::core::option::Option<u64>,
+    /// Messages that ended without a record since the broker's start, because the disk was full or the message was damaged.
+    #[prost(uint64, tag = "4")]
+    pub missed: u64,
+}
+/// One message in one group: where it stands, or how it ended.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Tracked {
+    /// The message, without a lease. `seq` is its position in the queue, also for a record or a dead letter. A delayed one has none.
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<Delivered>,
+    /// The group. Empty: the message is delayed, the queue has no group, or the message ended for no particular group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// `delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter` or `finished`. A `dead-letter` is still in the dead letter
+    /// queue. A message of a stream without groups is `stored`.
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    /// How it ended: `acknowledged`, `dead-lettered`, `dropped` or `expired`. Empty: it has not ended, or no record says how.
+    #[prost(string, tag = "4")]
+    pub outcome: ::prost::alloc::string::String,
+    /// The attempt that runs, or else the next one. Once the message has ended: how many it has had.
+    #[prost(uint32, tag = "5")]
+    pub attempt: u32,
+    /// The client that holds it, or that held it last. Empty: none, or one without a name.
+    #[prost(string, tag = "6")]
+    pub consumer: ::prost::alloc::string::String,
+    /// When it was last delivered. Absent: never, or the broker does not know.
+    #[prost(uint64, optional, tag = "7")]
+    pub delivered_at_ms: ::core::option::Option<u64>,
+    /// When it ended. Absent: it has not, or no record says when.
+    #[prost(uint64, optional, tag = "8")]
+    pub ended_at_ms: ::core::option::Option<u64>,
+    /// When a delayed message falls due, or when the next attempt does.
+    #[prost(uint64, optional, tag = "9")]
+    pub due_at_ms: ::core::option::Option<u64>,
+    /// Failed attempts, the oldest first, as far as the leader knows or knew them.
+    #[prost(message, repeated, tag = "10")]
+    pub failures: ::prost::alloc::vec::Vec<FailedAttempt>,
+    /// The reason of its dead letter, as in `DeadLetters`. Empty: it became none.
+    #[prost(string, tag = "11")]
+    pub reason: ::prost::alloc::string::String,
+    /// The error that ended it, or else that of its last failed attempt. Empty: it was acknowledged, or there is none.
+    #[prost(string, tag = "12")]
+    pub error: ::prost::alloc::string::String,
+    /// The result of its ack. Absent: the ack had none.
+    #[prost(bytes = "bytes", optional, tag = "13")]
+    pub result: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The contract version that the result was validated against. 0: none.
+    #[prost(uint32, tag = "14")]
+    pub result_version: u32,
+    /// The progress that its handler reported last, 0 to 100. Absent: it is not in flight, or this attempt has reported none.
+    #[prost(uint32, optional, tag = "15")]
+    pub percent: ::core::option::Option<u32>,
+    /// The text of that report.
+    #[prost(string, tag = "16")]
+    pub progress_text: ::prost::alloc::string::String,
+    /// The number of its record. Absent: it has none.
+    #[prost(uint64, optional, tag = "17")]
+    pub record: ::core::option::Option<u64>,
+    /// The size of the payload as published.
+    #[prost(uint64, tag = "18")]
+    pub payload_bytes: u64,
+    /// `message` has no payload, because it is larger than 16 KiB.
+    #[prost(bool, tag = "19")]
+    pub payload_left_out: bool,
+    /// FIND: what has matched: `id`, `field` or `ordering-key`.
+    #[prost(string, tag = "20")]
+    pub matched: ::prost::alloc::string::String,
+    /// The queue in which a `dead-letter` is.
+    #[prost(string, tag = "21")]
+    pub dead_letter_queue: ::prost::alloc::string::String,
+}
+/// FIND: looks for messages of one queue in every state, also among its dead letters and records. It must be correlated.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Find {
+    /// The queue or stream, without `.dlq`.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// An id, as a ULID or a UUID. Or the whole value of the queue's `find_by` field, with a number in decimal. Or an ordering key, if the
+    /// queue has no `find_by` or the message has no value in that field. 1 to 1,024 bytes.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    /// How many entries at most, up to 1,000. 0: 100.
+    #[prost(uint32, tag = "3")]
+    pub max: u32,
+}
+/// FOUND: the reply to FIND.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Found {
+    /// One entry for each message and group, the oldest publish first. A dead letter and its record are one entry.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<Tracked>,
+    /// More have matched than `max` or a frame allows. The reply has the newest ones.
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+    /// As in `QueueInfo`.
+    #[prost(message, optional, tag = "3")]
+    pub records: ::core::option::Option<RecordsInfo>,
+    /// The queue's `find_by`. Empty: it has none.
+    #[prost(string, tag = "4")]
+    pub find_by: ::prost::alloc::string::String,
+    /// Sentences for people. If nothing was found, they say how far back the records reach, or how to switch them on.
+    #[prost(string, repeated, tag = "5")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// MESSAGE_STATUS: asks where the newest message with an id stands in one group. It needs the right `publish`, `call` or `look`, and it
+/// must be correlated.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageStatus {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The id of the message, 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub id: ::prost::bytes::Bytes,
+    /// The group. Empty: the queue's only group, or else `default`. Among several groups without `default` the reply is `group-required`.
+    #[prost(string, tag = "3")]
+    pub group: ::prost::alloc::string::String,
+    /// The client asks again until the state is `finished`, which then means `acknowledged`. The broker answers at once, and with an error
+    /// if that cannot come: `records-off`, `message-not-found`, `message-failed`, or `forbidden` if the token may not see the result.
+    #[prost(bool, tag = "4")]
+    pub waits: bool,
+}
+/// MESSAGE_STATUS_RESPONSE: the reply to MESSAGE_STATUS.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageStatusResponse {
+    /// As in `Tracked`, or `unknown`: the queue has no such message, no dead letter and no record of it.
+    #[prost(string, tag = "1")]
+    pub state: ::prost::alloc::string::String,
+    /// As in `Tracked`.
+    #[prost(string, tag = "2")]
+    pub outcome: ::prost::alloc::string::String,
+    /// The group that the reply is about. Empty: the queue has none.
+    #[prost(string, tag = "3")]
+    pub group: ::prost::alloc::string::String,
+    /// As in `Tracked`.
+    #[prost(uint32, tag = "4")]
+    pub attempt: u32,
+    /// As in `Tracked`.
+    #[prost(uint32, optional, tag = "5")]
+    pub percent: ::core::option::Option<u32>,
+    /// As in `Tracked`.
+    #[prost(string, tag = "6")]
+    pub progress_text: ::prost::alloc::string::String,
+    /// As in `Tracked`.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub result: ::core::option::Option<::prost::bytes::Bytes>,
+    /// As in `Tracked`.
+    #[prost(uint32, tag = "8")]
+    pub result_version: u32,
+    /// As in `Tracked`.
+    #[prost(string, tag = "9")]
+    pub error: ::prost::alloc::string::String,
+    /// As in `Tracked`.
+    #[prost(string, tag = "10")]
+    pub reason: ::prost::alloc::string::String,
+    /// The token has neither `call` nor `look`, so `result`, `result_version`, `error` and `reason` are left out.
+    #[prost(bool, tag = "11")]
+    pub withheld: bool,
+    /// When the broker accepted the message. 0: the state is `unknown`.
+    #[prost(uint64, tag = "12")]
+    pub published_at_ms: u64,
+    /// As in `Tracked`.
+    #[prost(uint64, optional, tag = "13")]
+    pub due_at_ms: ::core::option::Option<u64>,
+    /// As in `Tracked`.
+    #[prost(uint64, optional, tag = "14")]
+    pub ended_at_ms: ::core::option::Option<u64>,
+    /// A sentence for people. For `unknown` it says how far back the records reach, or how to switch them on.
+    #[prost(string, tag = "15")]
+    pub note: ::prost::alloc::string::String,
+}
+/// PROGRESS: says how far a handler is. The leader keeps the last report in memory until the lease ends. A report renews no lease, and one
+/// for a lease that has ended changes nothing. Needs `0.1.1`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Progress {
+    /// A lease, as in `Settle`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub lease_id: ::prost::bytes::Bytes,
+    /// Reply, with `stale-lease` in `refused` if the lease has ended. Without this flag the broker never replies.
+    #[prost(bool, tag = "2")]
+    pub confirm: bool,
+    /// 0 to 100. More counts as 100.
+    #[prost(uint32, tag = "3")]
+    pub percent: u32,
+    /// What the handler does now. The broker keeps 256 bytes of it.
+    #[prost(string, tag = "4")]
+    pub text: ::prost::alloc::string::String,
+}
+/// RECORD_LIST: reads records, the newest first, in one bounded step. A field that is not set selects all.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordList {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The group that ended the message.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// As in `Tracked`.
+    #[prost(string, tag = "3")]
+    pub outcome: ::prost::alloc::string::String,
+    /// As in `Peek`. A record without its payload cannot be evaluated.
+    #[prost(string, tag = "4")]
+    pub filter: ::prost::alloc::string::String,
+    /// Ended at this time or later.
+    #[prost(uint64, optional, tag = "5")]
+    pub since_ms: ::core::option::Option<u64>,
+    /// Ended before this time.
+    #[prost(uint64, optional, tag = "6")]
+    pub until_ms: ::core::option::Option<u64>,
+    /// Only records with a lower number: the `next` of the page before.
+    #[prost(uint64, optional, tag = "7")]
+    pub before: ::core::option::Option<u64>,
+    /// How many at most, up to 1,000. 0: 100.
+    #[prost(uint32, tag = "8")]
+    pub max: u32,
+}
+/// RECORD_GET: reads one record. If the queue does not have it, the reply is `message-not-found`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordName {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The `record` of a `Tracked`.
+    #[prost(uint64, tag = "2")]
+    pub record: u64,
+}
+/// RECORDS: the reply to RECORD_LIST and RECORD_GET.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Records {
+    /// The records, each in the state `finished`. A page may have none although more follow.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<Tracked>,
+    /// There may be more. Ask again with this as `before`.
+    #[prost(uint64, optional, tag = "2")]
+    pub next: ::core::option::Option<u64>,
+    /// As in `Fetched`.
+    #[prost(message, optional, tag = "3")]
+    pub searched: ::core::option::Option<Searched>,
+    /// As in `QueueInfo`.
+    #[prost(message, optional, tag = "4")]
+    pub info: ::core::option::Option<RecordsInfo>,
 }
 /// STATUS: asks what is wrong.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

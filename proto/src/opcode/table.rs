@@ -32,6 +32,7 @@ macro_rules! opcode_table {
                 Ack = 0x05, "ACK", client, Settle -> Settled { needs: Nothing };
                 Nack = 0x06, "NACK", client, Settle -> Settled { needs: Nothing };
                 ExtendVisibility = 0x08, "EXTEND_VISIBILITY", client, Settle -> ExtendVisibilityAck { needs: Nothing };
+                Progress = 0xd4, "PROGRESS", client, Progress -> Settled { feature: V0_1_1("progress"), needs: Nothing };
                 Heartbeat = 0x0a, "HEARTBEAT", both, Heartbeat { needs: Nothing };
                 Unsubscribe = 0x0b, "UNSUBSCRIBE", client, Unsubscribe -> SubscriptionEnded { needs: Nothing };
                 SchemaRegister = 0x10, "SCHEMA_REGISTER", client, SchemaRegister -> SchemaResponse
@@ -110,6 +111,16 @@ macro_rules! opcode_table {
                     { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.reject" };
                 MessageDrop = 0xc6, "MESSAGE_DROP", client, MessageName -> Done
                     { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.drop" };
+                Find = 0xd0, "FIND", client, Find -> Found
+                    { repeat: always, id: always, feature: V0_1_1("`find`"), needs: Right(Look), queue: queue };
+                MessageStatus = 0xd2, "MESSAGE_STATUS", client, MessageStatus -> MessageStatusResponse
+                    { repeat: always, id: always, feature: V0_1_1("the status of a message"), needs: Outcome, queue: queue };
+                RecordList = 0xd5, "RECORD_LIST", client, RecordList -> Records
+                    { repeat: always, feature: V0_1_1("records"), needs: Right(Look), queue: queue, large: true };
+                RecordGet = 0xd7, "RECORD_GET", client, RecordName -> Records
+                    { repeat: always, feature: V0_1_1("records"), needs: Right(Look), queue: queue, large: true };
+                RecordsPurge = 0xd8, "RECORDS_PURGE", client, QueueName -> QueuePurged
+                    { feature: V0_1_1("records"), needs: Right(Manage), queue: name, audit: "records.purge" };
                 DeadLettersByError = 0xc8, "DEAD_LETTERS_BY_ERROR", client, DeadLetters -> DeadLetterKinds
                     { repeat: always, feature: Status("dead letters by error"), needs: Right(Look), queue: queue, large: true };
                 DeadLetters = 0x6c, "DEAD_LETTERS", client, DeadLetters -> Fetched
@@ -194,6 +205,9 @@ macro_rules! opcode_table {
                 MessageStates = 0xc1, "MESSAGE_STATES", broker, MessageStates;
                 MessageInfo = 0xc3, "MESSAGE_INFO", broker, MessageInfo;
                 DeadLetterKinds = 0xc9, "DEAD_LETTER_KINDS", broker, DeadLetterKinds;
+                Found = 0xd1, "FOUND", broker, Found;
+                MessageStatusResponse = 0xd3, "MESSAGE_STATUS_RESPONSE", broker, MessageStatusResponse;
+                Records = 0xd6, "RECORDS", broker, Records;
                 BackupPart = 0x89, "BACKUP_PART", broker, BackupPart;
             }
         }
