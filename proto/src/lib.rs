@@ -15,6 +15,7 @@ pub mod frame;
 pub mod name;
 pub mod op;
 pub mod opcode;
+pub mod parts;
 pub mod printable;
 pub mod queue_option;
 pub mod queue_update;
@@ -94,6 +95,9 @@ pub const LANE_BY_BYTES_MAX: usize = 256;
 
 /// Longest delay key, in bytes.
 pub const DELAY_KEY_BYTES_MAX: usize = 256;
+
+/// Longest unique key, in bytes.
+pub const UNIQUE_KEY_BYTES_MAX: usize = 1_024;
 
 /// Largest result in an ack, in bytes.
 pub const RESULT_BYTES_MAX: usize = 64 << 10;

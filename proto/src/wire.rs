@@ -121,6 +121,60 @@ pub struct PublishItem {
     /// The `attachment` of a `StoredMessage`, at most 3 MiB. The publish then needs the right `manage` too. Needs `0.1.1`.
     #[prost(bytes = "bytes", tag = "12")]
     pub attachment: ::prost::bytes::Bytes,
+    /// The message is due after this time at the latest. A message that replaces it inherits that time, whatever its own `max_delay_ms` is.
+    /// It needs a `delay_key`, and cannot go with `parts`. Needs `0.1.1`.
+    #[prost(uint64, optional, tag = "13")]
+    pub max_delay_ms: ::core::option::Option<u64>,
+    /// The publish is a duplicate while a message with this key waits in the queue and no group has begun it. At most 1,024 bytes. Empty:
+    /// none. The broker refuses it in a stream, and with a delay (also the queue's), a `delay_key`, `parts` or `part`. Needs `0.1.1`.
+    #[prost(string, tag = "14")]
+    pub unique_key: ::prost::alloc::string::String,
+    /// The message waits for parts. It needs a `delay_key`, and a delay or `deliver_at_ms`, which is its deadline. Needs `0.1.1`.
+    #[prost(message, optional, boxed, tag = "15")]
+    pub parts: ::core::option::Option<::prost::alloc::boxed::Box<Parts>>,
+    /// The message is a part that another message waits for. The broker refuses it in a stream. Needs `0.1.1`.
+    #[prost(message, optional, boxed, tag = "16")]
+    pub part: ::core::option::Option<::prost::alloc::boxed::Box<Part>>,
+}
+/// The parts that a delayed message waits for. It is due when all have ended, or else at its deadline. It then gets the headers
+/// `qwerq-parts`, `qwerq-parts-acknowledged`, `qwerq-parts-failed` and `qwerq-parts-missing`, each a decimal number.
+/// If the holder of the delay key waits for the same `count` and `group`, the publish is a duplicate: that message, its deadline and what
+/// has ended stay. Any other publish with that key replaces the message, and its parts then count for nothing.
+/// A client publishes a whole set in two steps. First it publishes the waiting message, and waits for the result; a refusal ends the call.
+/// Then it publishes all parts, not atomically, each with the `id` of that result, also if the result is a duplicate. If the caller gives
+/// the idempotency key `K`, the waiting message has `K` and part 7 has `K/7`. After a crash the caller repeats the whole call. Without `K`
+/// the parts are then handled again but count once, and a repeat after the waiting message has come begins a new set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Parts {
+    /// How many parts there are, at most 100,000. With 0 the message is due at once.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// The group whose ack, dead letter, drop or expiry ends a part. Empty: the only group of the part's queue. The broker refuses a part if
+    /// its queue has groups but not this one, or if this field is empty and the queue has several.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// Two bits for each part, from the lowest bits of the first byte: 0 missing, 1 acknowledged, 2 failed. Empty: all are missing. Only a
+    /// publish that restores a dump sets it; such a message needs neither a delay nor a `delay_key`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub ended: ::prost::bytes::Bytes,
+}
+/// One part of a set. The broker binds it to the message that holds `delay_key` at the publish. It stays bound through a delay, retries, a
+/// dead letter and a redrive. Each index counts once, and an ack wins over a failure. A part that is purged, skipped or filtered out is missing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Part {
+    /// The queue of the waiting message. The publish needs the right `publish` there too. Empty: the part's own queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The delay key of the waiting message.
+    #[prost(string, tag = "2")]
+    pub delay_key: ::prost::alloc::string::String,
+    /// Which part this is, from 0 to `count` - 1.
+    #[prost(uint32, tag = "3")]
+    pub index: u32,
+    /// The id of the waiting message. If that message no longer waits, the broker stores the part as a plain message and answers `late`.
+    /// Empty: the broker refuses the part with `message-not-found` unless the holder of the key waits for parts.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub id: ::prost::bytes::Bytes,
 }
 /// PUBLISH_ACK: the reply to PUBLISH.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -147,7 +201,7 @@ pub struct PublishResult {
     /// The contract version that the payload was validated against. 0: the queue has no contract.
     #[prost(uint32, tag = "3")]
     pub schema_version: u32,
-    /// The idempotency key was known. Nothing was stored; `id` and `seq` are those of the first message.
+    /// The idempotency key, the `unique_key` or the set of `parts` was known. Nothing was stored; `id` and `seq` are the first message's.
     #[prost(bool, tag = "4")]
     pub duplicate: bool,
     /// Why the broker refused the item. The other fields are then not set.
@@ -159,6 +213,9 @@ pub struct PublishResult {
     /// The message has replaced a delayed one with the same `delay_key`.
     #[prost(bool, tag = "7")]
     pub replaced: bool,
+    /// The message is stored, but it is a part that nothing waits for any more.
+    #[prost(bool, tag = "8")]
+    pub late: bool,
 }
 /// ERROR: the reply to a request that failed, or the last frame before the broker closes the connection.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1462,6 +1519,15 @@ pub struct StoredMessage {
     /// What the SQS port keeps beside the message, such as binary attributes. Only that port reads it. Needs `0.1.1`.
     #[prost(bytes = "bytes", tag = "4")]
     pub attachment: ::prost::bytes::Bytes,
+    /// The latest time at which it, or a message that replaces it, falls due. Absent: it has no `max_delay_ms`. Needs `0.1.1`.
+    #[prost(uint64, optional, tag = "5")]
+    pub latest_due_at_ms: ::core::option::Option<u64>,
+    /// The parts that it waits for. Needs `0.1.1`.
+    #[prost(message, optional, tag = "6")]
+    pub parts: ::core::option::Option<Parts>,
+    /// The message that waits for it, if one still does. Needs `0.1.1`.
+    #[prost(message, optional, tag = "7")]
+    pub part: ::core::option::Option<Part>,
 }
 /// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must be correlated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

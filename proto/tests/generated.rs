@@ -10,6 +10,9 @@ fn wire_rs_is_current() {
     // HELLO has the token, so `src/secret.rs` has its `Debug`.
     prost_build::Config::new()
         .bytes(["."])
+        // Few messages have these, so they must not make each item larger.
+        .boxed(".qwerq.v1.PublishItem.parts")
+        .boxed(".qwerq.v1.PublishItem.part")
         .skip_debug([".qwerq.v1.Hello"])
         .out_dir(out.path())
         .compile_fds(files)

@@ -1,0 +1,38 @@
+//! A message that waits for parts: the limit, the headers that it comes with, and how [`Parts::ended`] is counted.
+
+use crate::wire::Parts;
+
+/// Most parts that one message waits for.
+pub const PARTS_MAX: u32 = 100_000;
+
+/// The header that says how many parts there were. The names of the other three begin with it.
+pub const COUNT_HEADER: &str = "qwerq-parts";
+
+/// The header that says how many parts were acknowledged.
+pub const ACKNOWLEDGED_HEADER: &str = "qwerq-parts-acknowledged";
+
+/// The header that says how many parts became dead letters, were dropped or expired.
+pub const FAILED_HEADER: &str = "qwerq-parts-failed";
+
+/// The header that says how many parts had not ended at the deadline.
+pub const MISSING_HEADER: &str = "qwerq-parts-missing";
+
+impl Parts {
+    /// How many parts were acknowledged.
+    #[must_use]
+    pub fn acknowledged(&self) -> u32 {
+        self.ended.iter().map(|byte| (byte & 0x55).count_ones()).sum()
+    }
+
+    /// How many parts have failed.
+    #[must_use]
+    pub fn failed(&self) -> u32 {
+        self.ended.iter().map(|byte| (byte & 0xaa).count_ones()).sum()
+    }
+
+    /// How many parts have not ended.
+    #[must_use]
+    pub fn missing(&self) -> u32 {
+        self.count.saturating_sub(self.acknowledged() + self.failed())
+    }
+}
