@@ -75,8 +75,9 @@ enum QueueCommand {
     #[command(after_help = load::EXAMPLES)]
     Load(load::LoadArgs),
     /// Remove all messages of a queue, with delayed and leased ones; groups, options and contract stay
-    #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders --yes      # in a script")]
-    Purge(DestroyArgs),
+    #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders --yes      # in a script\n  \
+        qwer-q queue purge orders --finished")]
+    Purge(purge::PurgeArgs),
     /// Delete a queue with its messages, groups, schedules and contract; its dead letters stay in QUEUE.dlq
     #[command(after_help = "Examples:\n  qwer-q queue delete orders\n  qwer-q queue delete orders --yes     # in a script\n  \
         qwer-q queue delete orders --with-dead-letters")]

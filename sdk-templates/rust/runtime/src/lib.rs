@@ -73,6 +73,7 @@ mod error;
 mod feature;
 mod fields;
 mod filters;
+mod find;
 mod flow_control;
 mod group_change;
 mod history;
