@@ -1937,6 +1937,12 @@ pub struct MessageState {
     /// It is in flight, but waits in that client and has not begun, as far as the broker knows.
     #[prost(bool, tag = "12")]
     pub waits_in_client: bool,
+    /// As in `Tracked`.
+    #[prost(uint32, optional, tag = "13")]
+    pub percent: ::core::option::Option<u32>,
+    /// As in `Tracked`.
+    #[prost(string, tag = "14")]
+    pub progress_text: ::prost::alloc::string::String,
 }
 /// An attempt that has failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

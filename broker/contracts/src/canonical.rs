@@ -24,8 +24,8 @@ const FORM: &str = "qwerq-canonical-1";
 /// Options nest no deeper than this in the canonical form; what is deeper stays as it is.
 const DEPTH_MAX: u32 = 100;
 
-/// The fingerprint of a contract: SHA-256 of its canonical form.
-pub(crate) fn fingerprint(schema: &LinkedFiles, message: u32, reply: Option<u32>) -> Fingerprint {
+/// The fingerprint of a contract: SHA-256 of its canonical form. With `is_result`, `reply` is a result type.
+pub(crate) fn fingerprint(schema: &LinkedFiles, message: u32, reply: Option<u32>, is_result: bool) -> Fingerprint {
     let roots: Vec<u32> = [Some(message), reply].into_iter().flatten().collect();
     let closure = schema.closure(&roots);
     let mut form =
@@ -41,6 +41,10 @@ pub(crate) fn fingerprint(schema: &LinkedFiles, message: u32, reply: Option<u32>
     let mut enums: Vec<&Enum> = closure.enums.iter().map(|index| schema.enumeration(*index)).collect();
     enums.sort_unstable_by_key(|enumeration| &enumeration.full_name);
     form.list(enums, |form, enumeration| form.enumeration(enumeration));
+    // It stands last, so that contracts without a result keep their fingerprints.
+    if is_result {
+        form.text("result");
+    }
     form.hash.finalize().into()
 }
 

@@ -1,4 +1,4 @@
-//! A contract: the message type (and reply type) of a queue, compiled from a descriptor set.
+//! A contract: the message type (and reply or result type) of a queue, compiled from a descriptor set.
 //!
 //! It holds what validation needs, the fingerprint, and the raw files for the store. It does not know queues, versions or
 //! which contract is active: that is `registry` and, durably, the core.
@@ -22,20 +22,22 @@ use crate::descriptors::{
 };
 use crate::validator::{Unknown, check, exact::explain, tables::Tables, violation::Violation};
 use crate::value_rules::ValueRules;
-use crate::{Fingerprint, canonical, stated_rules};
+use crate::{Answer, Fingerprint, canonical, stated_rules};
 
 /// A compiled contract.
 #[derive(Debug, Clone)]
 pub struct Contract {
     message_type: String,
-    reply_type: Option<String>,
+    /// The name of the reply type, or of the result type.
+    answer_type: Option<String>,
+    has_result: bool,
     fingerprint: Fingerprint,
     tables: Arc<Tables>,
     /// They are not shared by fingerprint, which lacks the expressions of predefined rules.
     value_rules: Arc<ValueRules>,
     /// The predefined rules that it uses, each with a hash of its expressions.
     predefined: Vec<(String, [u8; 32])>,
-    /// Index of the reply type in the tables; the message type is 0.
+    /// Index of the reply or result type in the tables; the message type is 0.
     reply: Option<u32>,
     files: Vec<ContractFile>,
     breach: Option<Arc<Breach>>,
@@ -71,10 +73,11 @@ impl StoredFiles {
     ///
     /// # Errors
     /// When the files do not define them.
-    pub fn fingerprint(&self, message_type: &str, reply_type: Option<&str>) -> Result<Fingerprint, SchemaError> {
+    pub fn fingerprint<'a>(&self, message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Fingerprint, SchemaError> {
         let message = find_message(&self.0, message_type)?;
-        let reply = reply_type.map(|name| find_message(&self.0, name)).transpose()?;
-        Ok(canonical::fingerprint(&self.0, message, reply))
+        let answer: Answer<'_> = answer.into();
+        let reply = answer.name().map(|name| find_message(&self.0, name)).transpose()?;
+        Ok(canonical::fingerprint(&self.0, message, reply, answer.is_result()))
     }
 
     /// What the fingerprint lacks: the name of each predefined rule that these types use, with a hash of its expressions. Contracts with
@@ -82,8 +85,9 @@ impl StoredFiles {
     ///
     /// # Errors
     /// When the files do not define the types.
-    pub fn predefined_rules(&self, message_type: &str, reply_type: Option<&str>) -> Result<Vec<(String, [u8; 32])>, SchemaError> {
-        let roots = [Some(message_type), reply_type].into_iter().flatten().map(|name| find_message(&self.0, name));
+    pub fn predefined_rules<'a>(&self, message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Vec<(String, [u8; 32])>, SchemaError> {
+        let answer: Answer<'_> = answer.into();
+        let roots = [Some(message_type), answer.name()].into_iter().flatten().map(|name| find_message(&self.0, name));
         Ok(stated_rules::predefined(&self.0, &roots.collect::<Result<Vec<_>, _>>()?))
     }
 
@@ -91,8 +95,13 @@ impl StoredFiles {
     ///
     /// # Errors
     /// As [`Contract::restore`].
-    pub fn contract(&self, message_type: &str, reply_type: Option<&str>, fingerprint: Fingerprint) -> Result<Contract, SchemaError> {
-        Contract::of_types(&self.0, &self.1, message_type, reply_type, Some(fingerprint))
+    pub fn contract<'a>(
+        &self,
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+        fingerprint: Fingerprint,
+    ) -> Result<Contract, SchemaError> {
+        Contract::of_types(&self.0, &self.1, message_type, answer.into(), Some(fingerprint))
     }
 }
 
@@ -112,12 +121,12 @@ impl Contract {
     ///
     /// # Errors
     /// Whatever the bytes are, the answer is a contract or an error, never a panic.
-    pub fn compile(descriptor_set: &[u8], message_type: &str, reply_type: Option<&str>) -> Result<Contract, SchemaError> {
+    pub fn compile<'a>(descriptor_set: &[u8], message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Contract, SchemaError> {
         let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
         check_size(&raw_files)?;
         let schema = link::link(&raw_files)?;
         let breach = rules::of_schema(&raw_files, &schema)?.into_iter().next().map(Arc::new);
-        let contract = Contract { breach, ..Contract::of_schema(&schema, raw_files, message_type, reply_type)? };
+        let contract = Contract { breach, ..Contract::of_schema(&schema, raw_files, message_type, answer.into())? };
         // Lowering can lose features that only editions have. That limits the JSON mapping, but does not refuse the contract.
         if !schema.files.iter().any(|file| file.syntax.is_edition()) {
             pool::check(contract.files.iter().map(|file| &file.content)).map_err(refused)?;
@@ -129,19 +138,14 @@ impl Contract {
     ///
     /// # Errors
     /// As `compile`. A set that `compile` accepted gives no error.
-    pub fn restore(descriptor_set: &[u8], message_type: &str, reply_type: Option<&str>) -> Result<Contract, SchemaError> {
+    pub fn restore<'a>(descriptor_set: &[u8], message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Contract, SchemaError> {
         let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
         let schema = link::link(&raw_files)?;
-        Contract::of_schema(&schema, raw_files, message_type, reply_type)
+        Contract::of_schema(&schema, raw_files, message_type, answer.into())
     }
 
-    fn of_schema(
-        schema: &LinkedFiles,
-        raw_files: Vec<Bytes>,
-        message_type: &str,
-        reply_type: Option<&str>,
-    ) -> Result<Contract, SchemaError> {
-        let mut contract = Contract::of_types(schema, &raw_files, message_type, reply_type, None)?;
+    fn of_schema(schema: &LinkedFiles, raw_files: Vec<Bytes>, message_type: &str, answer: Answer<'_>) -> Result<Contract, SchemaError> {
+        let mut contract = Contract::of_types(schema, &raw_files, message_type, answer, None)?;
         contract.files = schema
             .files
             .iter()
@@ -156,17 +160,18 @@ impl Contract {
         schema: &LinkedFiles,
         raw_files: &[Bytes],
         message_type: &str,
-        reply_type: Option<&str>,
+        answer: Answer<'_>,
         fingerprint: Option<Fingerprint>,
     ) -> Result<Contract, SchemaError> {
         let message = find_message(schema, message_type)?;
-        let reply = reply_type.map(|name| find_message(schema, name)).transpose()?;
+        let reply = answer.name().map(|name| find_message(schema, name)).transpose()?;
         let roots: Vec<u32> = [Some(message), reply].into_iter().flatten().collect();
         let tables = Arc::new(Tables::compile(schema, &roots));
         Ok(Contract {
             message_type: schema.message(message).full_name.clone(),
-            reply_type: reply.map(|reply| schema.message(reply).full_name.clone()),
-            fingerprint: fingerprint.unwrap_or_else(|| canonical::fingerprint(schema, message, reply)),
+            answer_type: reply.map(|reply| schema.message(reply).full_name.clone()),
+            has_result: answer.is_result(),
+            fingerprint: fingerprint.unwrap_or_else(|| canonical::fingerprint(schema, message, reply, answer.is_result())),
             value_rules: ValueRules::of(schema, raw_files, &roots, &tables),
             predefined: stated_rules::predefined(schema, &roots),
             tables,
@@ -200,7 +205,7 @@ impl Contract {
         explain(&self.tables, 0, unknown == Unknown::Refuse, payload)
     }
 
-    /// Checks a payload as the contract's reply type. Without one there is nothing that a reply could break.
+    /// Checks a payload as the contract's reply or result type. Without one there is nothing that a reply could break.
     ///
     /// # Errors
     /// The first violation, with path and offset.
@@ -267,7 +272,13 @@ impl Contract {
     /// Full name of the reply type, when the queue can be called.
     #[must_use]
     pub fn reply_type(&self) -> Option<&str> {
-        self.reply_type.as_deref()
+        self.answer_type.as_deref().filter(|_| !self.has_result)
+    }
+
+    /// Full name of the type of the results in acks.
+    #[must_use]
+    pub fn result_type(&self) -> Option<&str> {
+        self.answer_type.as_deref().filter(|_| self.has_result)
     }
 
     /// SHA-256 of the canonical form: the same for the same content in other order, comments or files.

@@ -2,7 +2,8 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `contract` | one contract: message type, reply type, fingerprint, files |
+//! | `contract` | one contract: message type, fingerprint, files |
+//! | `answer` | its second type: a reply or a result |
 //! | `descriptors` | descriptor sets: linked, looked up, lowered for libraries that know no editions |
 //! | [`editions`] | syntaxes, editions and their features |
 //! | [`bundled`] | files of other projects that contracts can import |
@@ -21,6 +22,7 @@
 //!
 //! This crate has no networking, no storage and no .proto compiler, and it does not assign version numbers.
 
+mod answer;
 pub mod bundled;
 mod canonical;
 mod cel;
@@ -43,6 +45,7 @@ mod value_rules;
 mod values;
 
 pub use self::{
+    answer::Answer,
     canonical::default_json_name,
     cel::{EXPRESSION_BYTES_MAX, error::ExpressionError},
     contract::{Contract, ContractFile, StoredFiles},

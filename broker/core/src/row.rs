@@ -304,6 +304,7 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
             let (version, _size, _key, _expiry) = (from.byte()?, from.varint()?, from.array::<8>()?, from.varint()?);
             first_if(version == VERSION && from.is_empty())
         }
+        QueueRow::SchemaVersion => SchemaRecord::decode(from)?.format(),
         QueueRow::Group => format::format(from, "group version")?,
         _ => part.format(),
     })

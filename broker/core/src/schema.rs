@@ -4,12 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::format::Format;
 use crate::ids::Millis;
 
 const VERSION: u8 = 1;
 
-/// Newest format of a schema record; 1 held texts.
+/// The format of a schema record without a result type; 1 held texts.
 const RECORD_VERSION: u8 = 2;
+
+/// The format of a schema record whose second type is a result type.
+const WITH_RESULT: u8 = 3;
 
 /// One immutable version of a contract.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +24,8 @@ pub struct SchemaRecord {
     pub message_type: String,
     /// Full name of the reply type, for CALL.
     pub reply_type: Option<String>,
+    /// Full name of the type of results. A version has at most one of the two.
+    pub result_type: Option<String>,
     /// SHA-256 of the canonical form: same fingerprint, same version.
     pub fingerprint: [u8; 32],
     /// The descriptor files by content, in dependency order.
@@ -38,11 +44,17 @@ impl SchemaRecord {
         self.files.iter().chain(self.sources.iter().map(|(_, text)| text))
     }
 
+    /// The oldest format that holds it.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        if self.result_type.is_some() { Format::V0_1_1 } else { Format::FIRST }
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(RECORD_VERSION);
+        out.push(if self.result_type.is_some() { WITH_RESULT } else { RECORD_VERSION });
         put_varint(out, u64::from(self.version));
         put_bytes(out, self.message_type.as_bytes());
-        put_bytes(out, self.reply_type.as_deref().unwrap_or_default().as_bytes());
+        put_bytes(out, self.result_type.as_deref().or(self.reply_type.as_deref()).unwrap_or_default().as_bytes());
         out.extend_from_slice(&self.fingerprint);
         put_varint(out, self.files.len() as u64);
         for hash in &self.files {
@@ -58,11 +70,15 @@ impl SchemaRecord {
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<SchemaRecord, DecodeError> {
-        from.version("schema record version", RECORD_VERSION)?;
+        let has_result = from.version("schema record version", WITH_RESULT)? == WITH_RESULT;
+        let (version, message_type) = (from.u32("schema version")?, from.text()?.to_owned());
+        let second = Some(from.text()?.to_owned()).filter(|name| !name.is_empty());
+        let (reply_type, result_type) = if has_result { (None, second) } else { (second, None) };
         Ok(SchemaRecord {
-            version: from.u32("schema version")?,
-            message_type: from.text()?.to_owned(),
-            reply_type: Some(from.text()?.to_owned()).filter(|name| !name.is_empty()),
+            version,
+            message_type,
+            reply_type,
+            result_type,
             fingerprint: from.array()?,
             files: (0..from.count("schema files")?).map(|_| from.array()).collect::<Result<_, _>>()?,
             sources: (0..from.count("schema sources")?)

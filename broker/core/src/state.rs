@@ -545,6 +545,7 @@ impl State {
     }
 
     fn schema_version(&mut self, id: QueueId, mut record: SchemaRecord) -> Applied {
+        self.uses(record.format());
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let known = queue.schemas.by_fingerprint(&record.fingerprint).map(|known| known.version);
         if let Some(version) = known {

@@ -16,6 +16,7 @@ fn two_queues() -> State {
             version: 1,
             message_type: "shop.v1.Order".to_owned(),
             reply_type: None,
+            result_type: None,
             fingerprint: [own; 32],
             files: vec![[0; 32], [own; 32]],
             sources: Vec::new(),

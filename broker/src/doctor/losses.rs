@@ -170,7 +170,7 @@ impl Examination {
         }
         let files = record.files.iter().filter_map(|hash| self.state.schema_file(hash));
         let set = qwerq_contracts::descriptor_set(&files.map(|file| bytes::Bytes::copy_from_slice(&file.bytes)).collect::<Vec<_>>());
-        Contract::restore(&set, &record.message_type, record.reply_type.as_deref()).err().map(|error| error.to_string())
+        Contract::restore(&set, &record.message_type, qwerq_contracts::Answer::stored(record)).err().map(|error| error.to_string())
     }
 
     /// A broker without tokens lets everybody in. So one that has lost all its tokens gets a token that nobody can present.

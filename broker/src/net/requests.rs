@@ -22,7 +22,7 @@ use crate::shard::{
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::registry::QueueContract;
-use qwerq_contracts::{Contract, SchemaError};
+use qwerq_contracts::{Answer, Contract, SchemaError};
 
 use super::rules::{self, TimeSlice};
 use super::{Shared, cluster, filters};
@@ -387,8 +387,18 @@ async fn check(shared: &Shared, client: &Client, contract: &QueueContract, comma
 }
 
 async fn register_schema(shared: &Arc<Shared>, requester: Requester, register: wire::SchemaRegister) -> Result<(), Refused> {
-    let wire::SchemaRegister { queue, descriptor_set, message_type, reply_type, sources, force, dry_run, compatibility_for, rules } =
-        register;
+    let wire::SchemaRegister {
+        queue,
+        descriptor_set,
+        message_type,
+        reply_type,
+        result_type,
+        sources,
+        force,
+        dry_run,
+        compatibility_for,
+        rules,
+    } = register;
     let protected = Protected::of_request(&compatibility_for)?;
     let rules = Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose();
     let rules = rules.map_err(|error: UnknownWord| Refused::Request(ErrorCode::InvalidArgument.with(error.to_string())))?;
@@ -396,19 +406,15 @@ async fn register_schema(shared: &Arc<Shared>, requester: Requester, register: w
         let text = format!("the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}", excerpt(&long.path), long.path.len());
         return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
-    let compile = move || {
-        let reply_type = Some(reply_type.as_str()).filter(|name| !name.is_empty());
-        Contract::compile(&descriptor_set, &message_type, reply_type)
-    };
+    if !reply_type.is_empty() && !result_type.is_empty() {
+        let text = "a contract has a reply type or a result type, not both; use a reply for calls, and a result for stored messages";
+        return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
+    }
+    let compile = move || Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type));
     // A large contract takes a while to compile, and must not block other connections.
     let contract = blocking(compile).await.unwrap_or_else(|| Err(ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled")));
     let (contract, sources) = (Arc::new(contract.map_err(Refused::Request)?), Arc::new(sources));
-    let own = Candidate {
-        version: 0,
-        message_type: contract.message_type().to_owned(),
-        reply_type: contract.reply_type().map(str::to_owned),
-        files: contract.files().iter().map(|file| file.content.clone()).collect(),
-    };
+    let own = Candidate::of(0, &contract);
     let command = |check| {
         let (queue, contract, sources) = (queue.clone(), Arc::clone(&contract), Arc::clone(&sources));
         Command::Register(Box::new(RegisterCommand { requester, queue, contract, sources, force, dry_run, rules, protected, check }))

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use qwerq::{Client, ErrorCode, SchemaFinding, SchemaVersion};
 use qwerq_codegen::contract::ContractSource;
-use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{Candidate, Verdict, is_break};
+use qwerq_contracts::{Answer, Contract};
 use qwerq_core::options::{Against, Compatibility, Direction, Level};
 use qwerq_json::Finding;
 
@@ -163,10 +163,11 @@ async fn check(client: &Client, locked: &ContractSource, active: &SchemaVersion)
     let schema = client.schema(queue, Some(active.version)).await.map_err(refused)?;
     let options = client.queue_info(queue).await.map_err(refused)?.options.unwrap_or_default();
     let rule = rule(options.compatibility.as_deref());
-    let reply_type = Some(active.reply_type.clone()).filter(|name| !name.is_empty());
-    let theirs = candidate(queue, active.version, &schema.descriptor_set, &active.message_type, reply_type)?;
+    let answer = Answer::of(&active.reply_type, &active.result_type);
+    let theirs = candidate(queue, active.version, &schema.descriptor_set, &active.message_type, answer)?;
     let known = number.unwrap_or(locked.version);
-    let ours = candidate(queue, known, &locked.descriptor_set, &locked.message_type, locked.reply_type.clone())?;
+    let answer = Answer::either(locked.reply_type.as_deref(), locked.result_type.as_deref());
+    let ours = candidate(queue, known, &locked.descriptor_set, &locked.message_type, answer)?;
     // A content that the broker has never seen is the newer one: what it adds was not removed.
     let (new, old) = if number.is_some() { (theirs, ours) } else { (ours, theirs) };
     let before = old.version;
@@ -186,11 +187,10 @@ fn rule(of_queue: Option<&str>) -> Compatibility {
     Compatibility { level, direction: Direction::Full, against: Against::Last }
 }
 
-fn candidate(queue: &str, version: u32, set: &[u8], message_type: &str, reply_type: Option<String>) -> Result<Candidate, Failure> {
-    let contract = Contract::restore(set, message_type, reply_type.as_deref())
+fn candidate(queue: &str, version: u32, set: &[u8], message_type: &str, answer: Answer<'_>) -> Result<Candidate, Failure> {
+    let contract = Contract::restore(set, message_type, answer)
         .map_err(|error| Failure::failed(format!("{queue}: cannot read version {version}: {error}")))?;
-    let files = contract.files().iter().map(|file| file.content.clone()).collect();
-    Ok(Candidate { version, message_type: message_type.to_owned(), reply_type, files })
+    Ok(Candidate::of(version, &contract))
 }
 
 #[cfg(test)]

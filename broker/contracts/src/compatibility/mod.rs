@@ -32,9 +32,9 @@ pub use self::{
     source_locations::{SourceLocation, SourceLocations},
     verdict::{Candidate, Verdict, describe, is_break, is_stricter_rule},
 };
-use crate::SchemaError;
 use crate::descriptors::{find::find_message, link, schema::LinkedFiles, split};
 use crate::value_rules::stricter::RulesOfVersion;
+use crate::{Answer, SchemaError};
 
 /// One version of a contract, ready to be compared with another.
 #[derive(Debug)]
@@ -42,7 +42,9 @@ pub struct Version {
     raw_files: Vec<Bytes>,
     schema: LinkedFiles,
     message: u32,
+    /// The reply type, or the result type.
     reply: Option<u32>,
+    has_result: bool,
     /// They are compiled when a comparison needs them.
     rules: OnceLock<RulesOfVersion>,
 }
@@ -52,19 +54,20 @@ impl Version {
     ///
     /// # Errors
     /// As [`crate::Contract::compile`].
-    pub fn compile(descriptor_set: &[u8], message_type: &str, reply_type: Option<&str>) -> Result<Version, SchemaError> {
-        Version::link(split(Bytes::copy_from_slice(descriptor_set))?, message_type, reply_type)
+    pub fn compile<'a>(descriptor_set: &[u8], message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Version, SchemaError> {
+        Version::link(split(Bytes::copy_from_slice(descriptor_set))?, message_type, answer)
     }
 
     /// Links a version from its raw files.
     ///
     /// # Errors
     /// As [`crate::Contract::compile`].
-    pub fn link(raw_files: Vec<Bytes>, message_type: &str, reply_type: Option<&str>) -> Result<Version, SchemaError> {
+    pub fn link<'a>(raw_files: Vec<Bytes>, message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Version, SchemaError> {
         let schema = link::link(&raw_files)?;
         let message = find_message(&schema, message_type)?;
-        let reply = reply_type.map(|name| find_message(&schema, name)).transpose()?;
-        Ok(Version { raw_files, schema, message, reply, rules: OnceLock::new() })
+        let answer: Answer<'_> = answer.into();
+        let reply = answer.name().map(|name| find_message(&schema, name)).transpose()?;
+        Ok(Version { raw_files, schema, message, reply, has_result: answer.is_result(), rules: OnceLock::new() })
     }
 
     fn rules(&self) -> &RulesOfVersion {

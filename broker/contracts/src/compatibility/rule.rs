@@ -131,6 +131,9 @@ rules! {
     ReplyTypeRemoved = "reply-type-removed",
         "The contract has no reply type any more, so the queue cannot be called.",
         "register with the reply type: --reply TYPE";
+    ResultTypeRemoved = "result-type-removed",
+        "The contract has no result type any more, so those who wait for a result cannot read it.",
+        "register with the result type: --result TYPE";
     JsTypeChanged = "jstype-changed",
         "A 64-bit field has another type in generated TypeScript.",
         "keep `jstype` as it is";

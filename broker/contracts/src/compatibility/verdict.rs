@@ -11,7 +11,7 @@ use qwerq_proto::{printable, wire};
 use super::clients;
 use super::reads::{Read, Reader};
 use super::{Change, Rule, SourceLocation, Version, compare};
-use crate::SchemaError;
+use crate::{Answer, Contract, SchemaError};
 
 /// A version as it is stored: raw files and the names of its types.
 #[derive(Debug, Clone)]
@@ -22,13 +22,27 @@ pub struct Candidate {
     pub message_type: String,
     /// Full name of the reply type.
     pub reply_type: Option<String>,
+    /// Full name of the result type.
+    pub result_type: Option<String>,
     /// Raw FileDescriptorProtos, imports included.
     pub files: Vec<Bytes>,
 }
 
 impl Candidate {
+    /// A compiled contract that still has its files, as the version with this number.
+    #[must_use]
+    pub fn of(version: u32, contract: &Contract) -> Candidate {
+        Candidate {
+            version,
+            message_type: contract.message_type().to_owned(),
+            reply_type: contract.reply_type().map(str::to_owned),
+            result_type: contract.result_type().map(str::to_owned),
+            files: contract.files().iter().map(|file| file.content.clone()).collect(),
+        }
+    }
+
     fn link(&self) -> Result<Version, SchemaError> {
-        Version::link(self.files.clone(), &self.message_type, self.reply_type.as_deref())
+        Version::link(self.files.clone(), &self.message_type, Answer::either(self.reply_type.as_deref(), self.result_type.as_deref()))
     }
 }
 

@@ -77,13 +77,14 @@ pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaEr
     };
     walk.root(old.message, new.message);
     match (old.reply, new.reply) {
-        (Some(old), Some(new)) => walk.root(old, new),
-        (Some(reply), None) => {
+        (Some(before), Some(after)) if old.has_result == new.has_result => walk.root(before, after),
+        (Some(reply), _) => {
+            let rule = if old.has_result { Rule::ResultTypeRemoved } else { Rule::ReplyTypeRemoved };
             let name = &old.schema.message(reply).full_name;
             let after = String::new();
             let root = &new.schema.message(new.message).full_name;
             let declarations = ChangeText { before: name.clone(), after };
-            walk.add(Rule::ReplyTypeRemoved, name, declarations, Breaks::both(Layer::Wire), Symbols { old: name, new: root });
+            walk.add(rule, name, declarations, Breaks::both(Layer::Wire), Symbols { old: name, new: root });
         }
         (None, _) => {}
     }

@@ -21,7 +21,7 @@ const DETAILS_BYTES: usize = 32 << 10;
 pub enum Side {
     /// A message, or the request of a call.
     Message,
-    /// The reply to a call.
+    /// The reply to a call, or the result in an ack.
     Reply,
 }
 

@@ -229,7 +229,7 @@ fn every_rule_says_where_and_whom_it_breaks() {
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     // These have tests of their own.
-    let apart = [Rule::ReplyTypeRemoved, Rule::ValueRuleStricter];
+    let apart = [Rule::ReplyTypeRemoved, Rule::ResultTypeRemoved, Rule::ValueRuleStricter];
     let unseen: Vec<_> = Rule::ALL.iter().filter(|rule| !seen.contains(rule.id()) && !apart.contains(rule)).collect();
     assert!(unseen.is_empty(), "no case for {unseen:?}");
 }
@@ -241,6 +241,19 @@ fn a_contract_that_loses_its_reply_type_cannot_be_called() {
     let said: Vec<_> = compare(&called, &plain).expect("small types").iter().map(said).collect();
     assert_eq!(said, ["reply-type-removed s.R wire/wire"]);
     assert_eq!(compare(&plain, &called), Ok(Vec::new()));
+}
+
+#[test]
+fn a_result_type_may_come_but_neither_go_nor_become_a_reply_type() {
+    use qwerq_contracts::Answer;
+    let set = compile_sources(&[("s.proto", "syntax = \"proto3\"; package s; message M { int32 a = 1; } message R { int32 b = 1; }")]);
+    let [plain, called, with_result] =
+        [Answer::None, Answer::Reply("s.R"), Answer::Result("s.R")].map(|answer| Version::compile(&set, "s.M", answer).unwrap());
+    let changes = |old: &Version, new: &Version| compare(old, new).expect("small types").iter().map(said).collect::<Vec<_>>();
+    assert_eq!(changes(&plain, &with_result), Vec::<String>::new());
+    assert_eq!(changes(&with_result, &plain), ["result-type-removed s.R wire/wire"]);
+    assert_eq!(changes(&with_result, &called), ["result-type-removed s.R wire/wire"]);
+    assert_eq!(changes(&called, &with_result), ["reply-type-removed s.R wire/wire"]);
 }
 
 #[test]

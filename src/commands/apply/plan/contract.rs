@@ -31,12 +31,7 @@ impl Typed {
     }
 
     fn candidate(&self, version: u32) -> Candidate {
-        Candidate {
-            version,
-            message_type: self.contract.message_type().to_owned(),
-            reply_type: self.contract.reply_type().map(str::to_owned),
-            files: self.contract.files().iter().map(|file| file.content.clone()).collect(),
-        }
+        Candidate::of(version, &self.contract)
     }
 }
 

@@ -141,10 +141,9 @@ fn by_queue(contracts: &[ContractSource]) -> BTreeMap<String, ContractSource> {
 
 /// A contract for comparison, and its fingerprint.
 pub(super) fn candidate(contract: &ContractSource) -> Result<(Candidate, Fingerprint), SchemaError> {
-    let compiled = Contract::restore(&contract.descriptor_set, &contract.message_type, contract.reply_type.as_deref())?;
-    let files = compiled.files().iter().map(|file| file.content.clone()).collect();
-    let (message_type, reply_type) = (contract.message_type.clone(), contract.reply_type.clone());
-    Ok((Candidate { version: contract.version, message_type, reply_type, files }, *compiled.fingerprint()))
+    let answer = qwerq_contracts::Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref());
+    let compiled = Contract::restore(&contract.descriptor_set, &contract.message_type, answer)?;
+    Ok((Candidate::of(contract.version, &compiled), *compiled.fingerprint()))
 }
 
 /// A FileDescriptorSet whose files stay bytes.

@@ -38,9 +38,12 @@ impl Admin<'_> {
             (seen, Reader { version, replies: false, fields })
         };
         let has_reply = active.reply_type.is_some();
-        let readers = clients.into_iter().filter(|seen| seen.what.role.reads(has_reply) && seen.is_service()).map(reader);
+        // A publisher may wait for the result of its message.
+        let reads_results = |seen: &Seen| active.result_type.is_some() && seen.what.role == Role::Publish;
+        let reads = |seen: &Seen| (seen.what.role.reads(has_reply) || reads_results(seen)) && seen.is_service();
+        let readers = clients.into_iter().filter(reads).map(reader);
         let readers = readers.map(|(seen, reader)| {
-            let replies = seen.what.role == Role::Call;
+            let replies = matches!(seen.what.role, Role::Call | Role::Publish);
             (seen, Reader { replies, ..reader })
         });
         // The candidate cannot break a client that was generated from it.
@@ -180,7 +183,7 @@ mod tests {
         let fields: String = (1..=FIELDS).map(|number| format!("  {kind} f{number} = {number};\n")).collect();
         let text = format!("syntax = \"proto3\";\nmessage M {{\n{fields}}}\n");
         let file: FileDescriptorProto = protox::file::File::from_source("m.proto", &text).expect("it parses").into();
-        Candidate { version, message_type: "M".to_owned(), reply_type: None, files: vec![file.encode_to_vec().into()] }
+        Candidate { version, message_type: "M".to_owned(), reply_type: None, result_type: None, files: vec![file.encode_to_vec().into()] }
     }
 
     /// One in two reads `f1` only.

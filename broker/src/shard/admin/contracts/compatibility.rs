@@ -110,6 +110,7 @@ impl Admin<'_> {
             version,
             message_type: record.message_type.clone(),
             reply_type: record.reply_type.clone(),
+            result_type: record.result_type.clone(),
             files: self.schema_files(record),
         }
     }

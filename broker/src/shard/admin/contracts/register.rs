@@ -4,16 +4,16 @@
 //! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
 
 use bytes::Bytes;
-use qwerq_core::{Body, Queue, QueueId, QueueOptions, SchemaRecord};
+use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
 use qwerq_proto::{ErrorCode, wire};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 
-use qwerq_contracts::{Contract, Fingerprint, SchemaError, StoredFiles, descriptor_set};
+use qwerq_contracts::{Answer, Contract, Fingerprint, SchemaError, StoredFiles, descriptor_set};
 use rustc_hash::FxHashMap;
 
 use crate::session::Requester;
-use crate::shard::format::check_options;
+use crate::shard::format::{self, check_options};
 use crate::shard::lookup::{check_new_queue, queue_of};
 
 use super::compatibility::{Progress, refusal};
@@ -49,6 +49,9 @@ impl Admin<'_> {
             check_new_queue(&command.queue)?;
         }
         check_options(self.parts(), self.state(), &options)?;
+        if command.contract.result_type().is_some() {
+            format::check(self.parts(), self.state(), Format::V0_1_1, "a result type")?;
+        }
         check_sense(&command.queue, &command.contract, rules)?;
         if is_new && command.dry_run {
             return Ok(with_rules(self.first_version(command), &command.contract, rules));
@@ -108,6 +111,7 @@ impl Admin<'_> {
             version: 1,
             message_type: command.contract.message_type().to_owned(),
             reply_type: command.contract.reply_type().unwrap_or_default().to_owned(),
+            result_type: command.contract.result_type().unwrap_or_default().to_owned(),
             fingerprint: Bytes::copy_from_slice(command.contract.fingerprint()),
             ..wire::SchemaVersion::default()
         };
@@ -200,6 +204,7 @@ impl Admin<'_> {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),
             reply_type: contract.reply_type().map(str::to_owned),
+            result_type: contract.result_type().map(str::to_owned),
             fingerprint: *contract.fingerprint(),
             files: contract.files().iter().map(|file| file.hash).collect(),
             sources: sources(command),
@@ -274,7 +279,7 @@ impl Admin<'_> {
                         Some((_, files)) => files,
                         None => StoredFiles::link(&self.schema_files(record)).map_err(fault)?,
                     };
-                    let contract = files.contract(&record.message_type, record.reply_type.as_deref(), record.fingerprint).map_err(fault)?;
+                    let contract = files.contract(&record.message_type, Answer::stored(record), record.fingerprint).map_err(fault)?;
                     linked = Some((&record.files, files));
                     compiled.insert(record.fingerprint, (&record.files, contract.clone()));
                     contract
@@ -321,6 +326,7 @@ pub(in crate::shard::admin) fn version_on_wire(queue: &Queue, record: &SchemaRec
         version: record.version,
         message_type: record.message_type.clone(),
         reply_type: record.reply_type.clone().unwrap_or_default(),
+        result_type: record.result_type.clone().unwrap_or_default(),
         fingerprint: Bytes::copy_from_slice(&record.fingerprint),
         registered_at_ms: record.registered_at,
         registered_by: record.registered_by.clone(),
