@@ -91,10 +91,12 @@ fields! {
     lane_max_messages,
     max_in_flight,
     lane_max_in_flight,
+    keep_finished_ms,
+    keep_finished_bytes,
 }
 
 /// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless it says otherwise. It does not
-/// take the lane options of `base`.
+/// take the lane options and `keep_finished` of `base`.
 ///
 /// # Errors
 /// `invalid-argument`, naming the option and what it takes.
@@ -105,6 +107,7 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
     if is_new && options.mode == Mode::Stream {
         (options.lane_max_messages, options.lane_max_in_flight) = (given.lane_max_messages(), given.lane_max_in_flight());
         options.lane_rate = None;
+        options.keep_finished_ms = given.keep_finished_ms();
         options.max_messages = given.max_messages.unwrap_or(0);
         if given.on_full.is_none() {
             options.on_full = OnFull::DropOldest;
@@ -136,6 +139,10 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
         return Err(ErrorCode::WrongMode.with(
             "a stream delivers in order and has no lanes; use a queue for the lane options, or limit a stream's groups with max_in_flight and rate",
         ));
+    }
+    if options.mode == Mode::Stream && options.keep_finished_ms != 0 {
+        let text = "a stream keeps its messages after an ack, so it takes no keep_finished; say how long with max_age";
+        return Err(ErrorCode::WrongMode.with(text));
     }
     Ok(options)
 }

@@ -7,6 +7,7 @@ mod packed;
 use std::collections::BTreeMap;
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::extension;
 use crate::ids::Millis;
 use crate::properties::{Priority, Properties};
 
@@ -196,6 +197,9 @@ impl Delayed {
             (properties.lane, properties.priority) = (u64::from_le_bytes(from.array()?), Priority::decode(from)?);
         }
         let delay_key = if from.is_empty() { "" } else { from.text()? };
+        if !from.is_empty() {
+            extension::read_all(from, |_tag, _from| Ok(false))?;
+        }
         self.insert(key, DelayedMessage { size, properties }, delay_key);
         Ok(())
     }

@@ -158,6 +158,11 @@ impl Field {
     pub(crate) fn since(since: Format, value: u64) -> Field {
         Field { value, since, unset: 0 }
     }
+
+    /// The same for one that has another value where it is not stored.
+    pub(crate) fn unless(self, unset: u64) -> Field {
+        Field { unset, ..self }
+    }
 }
 
 /// The oldest format that holds these numbers.
@@ -215,7 +220,7 @@ mod tests {
     #[test]
     fn an_unknown_kind_that_is_not_optional_is_refused_with_its_number() {
         let newer = |what, number: u8| DecodeError::Newer { what, number: u64::from(number) };
-        for kind in [47, 64] {
+        for kind in [41, 64] {
             assert_eq!(Entry::decode(kind, &[1, 9]), Err(newer("entry type", kind)));
         }
         for kind in [b'Z', b'a' - 1, b'z' + 1] {

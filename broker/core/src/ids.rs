@@ -13,6 +13,29 @@ pub type Seq = u64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueId(pub u32);
 
+impl QueueId {
+    /// The numbers of queues stay below this bit.
+    const RECORDS: u32 = 1 << 31;
+
+    /// The number of the hidden stream that has this queue's [records](crate::record).
+    #[must_use]
+    pub const fn records(self) -> QueueId {
+        QueueId(self.0 | QueueId::RECORDS)
+    }
+
+    /// Whether it is the number of such a stream.
+    #[must_use]
+    pub const fn is_records(self) -> bool {
+        self.0 & QueueId::RECORDS != 0
+    }
+
+    /// The queue whose records the stream with this number has. For a queue it is the queue itself.
+    #[must_use]
+    pub const fn owner(self) -> QueueId {
+        QueueId(self.0 & !QueueId::RECORDS)
+    }
+}
+
 /// A consumer group's number, unique in the shard and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);

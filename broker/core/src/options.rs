@@ -283,11 +283,18 @@ pub struct QueueOptions {
     pub dead_letter_queue: String,
     /// What becomes of a new message that no group takes.
     pub on_unmatched: OnUnmatched,
+    /// How long the [record](crate::record) of a finished message stays. 0: the queue keeps none.
+    pub keep_finished_ms: u64,
+    /// Stored bytes of all records. 0: no limit.
+    pub keep_finished_bytes: u64,
     /// No client of the protocol sees them.
     pub labels: Labels,
     /// The random key with which the shard signs [receipts](crate::dispatch::Receipt). No client sees it. `None`: there were none yet.
     pub receipt_key: Option<[u8; 16]>,
 }
+
+/// The default of `keep_finished_bytes`.
+const KEEP_FINISHED_BYTES: u64 = 1 << 30;
 
 impl Default for QueueOptions {
     fn default() -> QueueOptions {
@@ -323,6 +330,8 @@ impl Default for QueueOptions {
             groups: Groups::Auto,
             dead_letter_queue: String::new(),
             on_unmatched: OnUnmatched::Drop,
+            keep_finished_ms: 0,
+            keep_finished_bytes: KEEP_FINISHED_BYTES,
             labels: Labels::new(),
             receipt_key: None,
         }
@@ -395,6 +404,8 @@ impl QueueOptions {
         let counts = [u64::from(!self.dead_letter_queue.is_empty()), u64::from(self.receipt_key.is_some()), self.labels.len() as u64];
         let later = [rules, groups].into_iter().chain(counts.map(|count| Field::since(Format::RECEIPTS, count)));
         let later = later.chain([Field::since(Format::V0_1_1, self.on_unmatched.number())]);
+        let keep_bytes = Field::since(Format::V0_1_1, self.keep_finished_bytes).unless(KEEP_FINISHED_BYTES);
+        let later = later.chain([Field::since(Format::V0_1_1, self.keep_finished_ms), keep_bytes]);
         first.into_iter().map(Field::first).chain(flow.map(of_flow)).chain(later).chain([of_flow(self.lane_by.len() as u64)]).collect()
     }
 
@@ -456,6 +467,8 @@ impl QueueOptions {
         let (_names_a_queue, has_key, labels) = (from.varint()?, from.varint()? != 0, from.count("labels")?);
         Ok(QueueOptions {
             on_unmatched: if format < Format::V0_1_1 { OnUnmatched::Drop } else { OnUnmatched::from_number(from.varint()?)? },
+            keep_finished_ms: if format < Format::V0_1_1 { 0 } else { from.varint()? },
+            keep_finished_bytes: if format < Format::V0_1_1 { KEEP_FINISHED_BYTES } else { from.varint()? },
             lane_by: from.text()?.to_owned(),
             dead_letter_queue: from.text()?.to_owned(),
             receipt_key: has_key.then(|| from.array()).transpose()?,

@@ -22,6 +22,8 @@
 //! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
+//! The records of a queue have the rows `0` and `3`, under the queue's number with the highest bit set. They need format 9.
+//!
 //! Numbers in keys are big-endian, so that a queue's rows are neighbours and load in this order.
 
 use std::ops::RangeInclusive;
@@ -283,6 +285,7 @@ impl Format {
     pub fn of_row(key: &[u8], value: &[u8]) -> Format {
         match (key.first().copied().and_then(RowKind::from_byte), key.get(5).copied().and_then(QueueRow::from_byte)) {
             (Some(RowKind::Token), _) => Format::of_token(value).0,
+            (Some(RowKind::Queue), Some(_)) if QueueId(u32::from_be_bytes([key[1], key[2], key[3], key[4]])).is_records() => Format::V0_1_1,
             (Some(RowKind::Queue), Some(part)) => format_of_part(part, &mut Decoder::new(value)).unwrap_or(Format::NEWEST),
             (Some(RowKind::Queue) | None, _) => Format::NEWEST,
             (Some(kind), _) => kind.format(),
@@ -347,7 +350,9 @@ impl State {
                 let part = QueueRow::from_byte(part).ok_or(DecodeError::Newer { what: "queue row", number: u64::from(part) })?;
                 if part == QueueRow::Queue {
                     let queue = Queue::decode(id, &mut from)?;
-                    self.names.insert(Arc::clone(&queue.name), id);
+                    if !id.is_records() {
+                        self.names.insert(Arc::clone(&queue.name), id);
+                    }
                     self.queues.insert(id, queue);
                 } else {
                     let queue = self.queues.get_mut(&id).ok_or(DecodeError::Invalid { field: "queue of a row", value: u64::from(id.0) })?;

@@ -19,9 +19,10 @@ impl State {
     }
 
     fn subject_of_part(&self, id: QueueId, part: u8, rest: &[u8]) -> Option<String> {
-        let queue = self.queue(id)?;
+        let queue = self.queue(id.owner())?;
         let group = rest.try_into().ok().and_then(|id| queue.groups().get(&GroupId(u32::from_be_bytes(id)))).map(|group| &group.name);
         let what = match (QueueRow::from_byte(part), group) {
+            _ if id.is_records() => "its records of finished messages (`--keep-finished none` erases them)".to_owned(),
             (Some(QueueRow::Queue), _) => "its options, its labels, or its use through the SQS port".to_owned(),
             (Some(QueueRow::SchemaVersion | QueueRow::SchemaMarks), _) => "its contract".to_owned(),
             (Some(QueueRow::Group), Some(group)) => format!("the filter of group {group}"),

@@ -6,9 +6,11 @@
 mod controls;
 mod dead_letter_queues;
 mod delays;
+mod endings;
 mod filters;
 mod leases;
 mod moves;
+mod records;
 mod repair;
 mod schedules;
 mod ttl;
@@ -211,7 +213,7 @@ impl State {
     /// How many queues there are.
     #[must_use]
     pub fn queue_count(&self) -> usize {
-        self.queues.len()
+        self.names.len()
     }
 
     /// When the next delayed message falls due.
@@ -257,12 +259,13 @@ impl State {
             }
             Body::Publish(publish) => self.publish(now, publish),
             Body::Settle(settle) => self.settle(now, settle),
+            Body::Finished(finished) => self.finished(now, *finished),
             Body::AttemptEnded(attempt) => self.attempt_ended(now, attempt),
             Body::Leased(leased) => self.leased(now, leased),
             Body::TtlExtended { queue, ttl_ms } => self.ttl_extended(now, queue, ttl_ms),
             Body::Floor { queue, to } => self.retained(queue, to),
             Body::QueueCreated { queue, name, options } => self.queue_created(now, queue, &name, options),
-            Body::QueueUpdated { queue, options } => self.queue_updated(queue, options),
+            Body::QueueUpdated { queue, options } => self.queue_updated(now, queue, options),
             Body::QueueDeleted { queue } => self.queue_deleted(queue),
             Body::GroupCreated { queue, group, name, floor } => self.group_created(queue, group, name, floor),
             Body::GroupDeleted { queue, group } => self.group_deleted(queue, group),
@@ -464,16 +467,18 @@ impl State {
         self.names.insert(Arc::clone(&name), id);
         self.queues.insert(id, Queue::new(id, name, options, now));
         self.list_dead_letter_source(id);
+        self.follow_record_options(now, id);
         self.dirty.queues.insert(id);
         Applied::Queue(id)
     }
 
-    fn queue_updated(&mut self, id: QueueId, options: QueueOptions) -> Applied {
+    fn queue_updated(&mut self, now: Millis, id: QueueId, options: QueueOptions) -> Applied {
         self.uses(options.format());
         self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.options = options;
         self.list_dead_letter_source(id);
+        self.follow_record_options(now, id);
         self.dirty.queues.insert(id);
         Applied::Queue(id)
     }
@@ -483,6 +488,7 @@ impl State {
         let Some(queue) = self.queues.remove(&id) else { return Applied::Nothing };
         self.names.remove(&queue.name);
         self.schedules.remove_queue(id);
+        self.delete_records(id);
         // `take_changes` skips its other dirty rows.
         self.dirty.dropped.push(id);
         if let Some(first) = queue.delayed.first() {
@@ -641,10 +647,11 @@ impl State {
     /// # Panics
     /// When one does not hold.
     pub fn check_invariants(&self) {
-        assert_eq!(self.names.len(), self.queues.len(), "queues and their names differ");
-        for queue in self.queues() {
+        assert_eq!(self.queues_and_records().count(), self.queues.len(), "queues and their names differ");
+        for queue in self.queues_and_records() {
             queue.check_invariants();
         }
+        self.check_records();
         let first_dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)));
         assert_eq!(self.dues, first_dues.collect(), "the queues' first delayed messages are listed");
         assert_eq!(self.dead_letter_sources, self.all_dead_letter_sources(), "the queues that name a dead letter queue are listed");

@@ -179,14 +179,25 @@ impl<'a> Fields<'a> {
     }
 
     /// A length-delimited field; empty without it.
-    fn field(self, wanted: u64) -> &'a [u8] {
+    pub(crate) fn field(self, wanted: u64) -> &'a [u8] {
         self.all().find(|(number, _)| *number == wanted).map_or(&[], |(_, bytes)| bytes)
+    }
+
+    /// Appends all fields but those with one number.
+    pub(crate) fn copy_without(self, unwanted: u64, out: &mut Vec<u8>) {
+        self.whole().filter(|(number, ..)| *number != unwanted).for_each(|(_, _, whole)| out.extend_from_slice(whole));
     }
 
     /// Number and bytes of each field; a varint has no bytes.
     fn all(self) -> impl Iterator<Item = (u64, &'a [u8])> {
+        self.whole().map(|(number, bytes, _)| (number, bytes))
+    }
+
+    /// The same, and each field as it is stored, with its tag.
+    fn whole(self) -> impl Iterator<Item = (u64, &'a [u8], &'a [u8])> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
+            let start = rest;
             let tag = read_varint(&mut rest)?;
             let bytes = match tag & 7 {
                 0 => {
@@ -201,7 +212,7 @@ impl<'a> Fields<'a> {
                 }
                 _ => return None,
             };
-            Some((tag >> 3, bytes))
+            Some((tag >> 3, bytes, &start[..start.len() - rest.len()]))
         })
     }
 }

@@ -21,6 +21,7 @@ impl Dispatch {
             Applied::Settled(settle) | Applied::FilteredOut(settle) => {
                 let key = GroupKey { queue: settle.queue, group: settle.group };
                 self.settled(state, key, settle.seqs.iter().copied());
+                self.retention.messages_ended(state, settle.queue);
             }
             Applied::Rerouted(Rerouted { from, to }) => {
                 self.settled(state, GroupKey { queue: from.queue, group: from.group }, from.seqs.iter().copied());
@@ -34,6 +35,7 @@ impl Dispatch {
             }
             Applied::Removed { queue, seqs, skipped } => {
                 self.removed(state, *queue, seqs);
+                self.retention.messages_ended(state, *queue);
                 self.note_skipped(*queue, skipped);
             }
             Applied::Floored { queue, to, skipped, .. } => {
@@ -92,6 +94,9 @@ impl Dispatch {
 
     /// Moved messages have left their origin.
     fn left(&mut self, state: &State, origin: &Origin) {
+        if let Origin::Failed { queue, .. } = origin {
+            self.retention.messages_ended(state, *queue);
+        }
         match origin {
             Origin::Failed { queue, group: Some(group), seqs } => {
                 self.settled(state, GroupKey { queue: *queue, group: *group }, seqs.iter().copied());
@@ -131,6 +136,10 @@ impl Dispatch {
                 self.retention.forget(id);
                 self.sweeps.forget(id);
             }
+        }
+        match state.queue(id.records()) {
+            Some(stream) => self.retention.queue_changed(stream),
+            None => self.retention.forget(id.records()),
         }
     }
 

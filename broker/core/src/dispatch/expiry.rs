@@ -18,6 +18,9 @@ const PER_SWEEP_MAX: usize = 1_000;
 /// it leads to a proposal.
 const PER_TICK_MAX: usize = 8_192;
 
+/// The shard reads a message for its record. So many bytes of it count as one more message.
+const RECORDED_BYTES: usize = 1_024;
+
 /// The schedule of the sweeps.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeps {
@@ -142,7 +145,8 @@ impl Dispatch {
                 self.sweeps.schedule(queue.id, now);
                 return;
             }
-            *budget = budget.saturating_sub(queue.groups().len().max(1));
+            let read = queue.keeps_records().then(|| queue.messages().get(seq)).flatten().map_or(0, |facts| facts.size as usize);
+            *budget = budget.saturating_sub(queue.groups().len().max(1) * (1 + read / RECORDED_BYTES));
             if queue.groups().is_empty() && self.sweeps.leaving.insert((queue.id, seq)) {
                 proposals.push(expiry_of(queue, None, seq, now));
             }

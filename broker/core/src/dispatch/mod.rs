@@ -12,6 +12,7 @@ mod expiry;
 mod group_dispatch;
 mod inspect;
 mod lease;
+mod record_retention;
 mod retention;
 mod select;
 mod steps;
@@ -250,7 +251,7 @@ impl Dispatch {
             retention: Retention::default(),
             readers: Readers::default(),
         };
-        for queue in state.queues() {
+        for queue in state.queues_and_records() {
             dispatch.retention.grew(queue);
             if let Some(next) = queue.messages().next_expiry(0) {
                 dispatch.sweeps.schedule(queue.id, next);

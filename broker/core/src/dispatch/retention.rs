@@ -9,6 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::record_retention::{self, Trim};
 use crate::dispatch::select::limits::NEVER;
 use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
@@ -43,8 +44,19 @@ impl Retention {
     pub(crate) fn grew(&mut self, queue: &Queue) {
         // If the queue keeps leased messages, its timer may cover only those.
         let is_watched = self.age_of.contains_key(&queue.id) && !self.holding.contains(&queue.id);
-        if is_crowded(queue) || (max_age(&queue.options).is_some() && !is_watched) {
+        let is_due = match queue.id.is_records() {
+            true => !is_watched || record_retention::is_over_limit(queue),
+            false => is_crowded(queue) || (max_age(&queue.options).is_some() && !is_watched),
+        };
+        if is_due {
             self.due.insert(queue.id);
+        }
+    }
+
+    /// Messages of a queue have ended, so it may have more records.
+    pub(crate) fn messages_ended(&mut self, state: &State, queue: QueueId) {
+        if let Some(stream) = state.queue(queue.records()) {
+            self.grew(stream);
         }
     }
 
@@ -179,11 +191,22 @@ impl Dispatch {
             self.retention.due.insert(id);
         }
         for id in std::mem::take(&mut self.retention.due) {
-            if let Some(queue) = state.queue(id) {
-                self.look_at(queue, now, proposals);
+            match state.queue(id) {
+                Some(stream) if id.is_records() => self.look_at_records(stream, now, proposals),
+                Some(queue) => self.look_at(queue, now, proposals),
+                None => {}
             }
         }
         self.end_idle_groups(state, now, proposals);
+    }
+
+    fn look_at_records(&mut self, stream: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
+        match record_retention::trim(stream, now, PER_LOOK_MAX as u64) {
+            // The stream is checked again when this is applied.
+            Trim::Below(to) => proposals.push(Proposal::Floor { queue: stream.id, to }),
+            Trim::NotBefore(at) => self.retention.look_again_at(stream.id, at),
+            Trim::Nothing => {}
+        }
     }
 
     fn look_at(&mut self, queue: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {

@@ -2,7 +2,7 @@
 
 use super::item::items;
 use super::moved::{optional_group, put_optional_group};
-use super::{AttemptEnded, Body, Cancelled, Cause, Ended, Entry, EntryKind, Leased, Moved, Publish, Rerouted, Settle};
+use super::{AttemptEnded, Body, Cancelled, Cause, Ended, Entry, EntryKind, Finished, Leased, Moved, Publish, Rerouted, Settle};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::controls::Control;
 use crate::format::OPTIONAL_ENTRIES;
@@ -48,14 +48,16 @@ pub(super) fn seqs(from: &mut Decoder<'_>) -> Result<Vec<Seq>, DecodeError> {
 }
 
 impl Entry {
-    /// Appends the record payload. A Publish or Moved goes through [`ItemWriter`](super::ItemWriter) instead.
+    /// Appends the record payload. An entry with messages goes through [`ItemWriter`](super::ItemWriter) instead.
     ///
     /// # Panics
-    /// On [`Body::Publish`], [`Body::Moved`] and [`Body::Skipped`].
+    /// On [`Body::Publish`], [`Body::Moved`], [`Body::Finished`] and [`Body::Skipped`].
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_head(out, self.now);
         match &self.body {
-            Body::Publish(_) | Body::Moved(_) => panic!("an entry with messages is written by ItemWriter, which has the payloads"),
+            Body::Publish(_) | Body::Moved(_) | Body::Finished(_) => {
+                panic!("an entry with messages is written by ItemWriter, which has the payloads")
+            }
             Body::Skipped { .. } => panic!("a skipped entry is only read: its content is not kept"),
             Body::Epoch { epoch } => put_varint(out, *epoch),
             Body::Settle(settle) | Body::FilteredOut(settle) => settle.encode(out),
@@ -231,6 +233,7 @@ impl Body {
             EntryKind::FilterSet => Body::FilterSet { queue: queue(from)?, group: group(from)?, expression: from.text()?.to_owned() },
             EntryKind::FilteredOut => Body::FilteredOut(Settle { queue: queue(from)?, group: group(from)?, seqs: seqs(from)? }),
             EntryKind::Rerouted => Body::Rerouted(Rerouted::decode(from)?),
+            EntryKind::Finished => Body::Finished(Box::new(Finished::decode(from)?)),
             EntryKind::Moved => Body::Moved(Moved::decode(from)?),
             EntryKind::Removed => Body::Removed { queue: queue(from)?, seqs: seqs(from)? },
             EntryKind::Cancelled => Body::Cancelled { queue: queue(from)?, which: Cancelled::decode(from)? },

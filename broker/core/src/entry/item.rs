@@ -3,8 +3,10 @@
 use std::ops::Range;
 
 use super::encoding::put_head;
+use super::finished::Endings;
 use super::moved::Origin;
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::extension;
 use crate::ids::{MessageId, Millis, QueueId};
 use crate::properties::{Priority, Properties};
 use crate::retries::RetryKey;
@@ -16,8 +18,8 @@ const ITEM_HAS_EXPIRY: u8 = 8;
 const ITEM_HAS_LANE: u8 = 16;
 const ITEM_HAS_PRIORITY: u8 = 32;
 const ITEM_HAS_DELAY_KEY: u8 = 64;
-const ITEM_FLAGS: u8 =
-    ITEM_HAS_KEY | ITEM_HAS_DEDUP | ITEM_HAS_DUE | ITEM_HAS_EXPIRY | ITEM_HAS_LANE | ITEM_HAS_PRIORITY | ITEM_HAS_DELAY_KEY;
+/// The last flag. All that comes later is an [extension](crate::extension).
+const ITEM_HAS_EXTENSIONS: u8 = 128;
 
 /// What the state keeps of a message; the rest is in its stored form, which the journal holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,7 +75,7 @@ pub struct ItemHead {
     pub dedup: Option<(String, MessageId)>,
 }
 
-/// Writes a Publish or Moved entry straight into a journal batch, so that a payload is copied once.
+/// Writes a Publish, Moved or Finished entry straight into a journal batch, so that a payload is copied once.
 #[derive(Debug)]
 pub struct ItemWriter {
     start: usize,
@@ -97,6 +99,14 @@ impl ItemWriter {
         put_head(out, now);
         origin.encode(out);
         ItemWriter { start, items: Vec::with_capacity(origin.count()), positioned: 0 }
+    }
+
+    /// Begins a Finished entry at the end of `out`. [`Finished::new`](super::Finished::new) says which items it needs.
+    pub fn begin_finished(out: &mut Vec<u8>, now: Millis, endings: &Endings) -> ItemWriter {
+        let start = out.len();
+        put_head(out, now);
+        endings.encode(out);
+        ItemWriter { start, items: Vec::with_capacity(endings.seqs.len()), positioned: 0 }
     }
 
     /// Appends a message; `store` appends its stored form.
@@ -186,9 +196,6 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
     let mut items = Vec::new();
     while !from.is_empty() {
         let flags = from.byte()?;
-        if flags & !ITEM_FLAGS != 0 {
-            return Err(DecodeError::Newer { what: "message flag", number: u64::from(flags) });
-        }
         let has = |flag: u8| flags & flag != 0;
         let size = from.u32("size")?;
         let key = if has(ITEM_HAS_KEY) { u64::from_le_bytes(from.array()?) } else { 0 };
@@ -198,6 +205,9 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let priority = if has(ITEM_HAS_PRIORITY) { Priority::decode(from)? } else { Priority::DEFAULT };
         let dedup = if has(ITEM_HAS_DEDUP) { Some(ItemKey::new(from.text()?, MessageId(from.array()?))) } else { None };
         let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
+        if has(ITEM_HAS_EXTENSIONS) {
+            extension::read_all(from, |_tag, _from| Ok(false))?;
+        }
         let length = u32::from_le_bytes(from.array()?);
         let start = u32::try_from(from.at()).map_err(|_| DecodeError::Truncated)?;
         from.take(length as usize)?;

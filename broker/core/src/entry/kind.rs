@@ -36,6 +36,7 @@ stored_kinds! {
         Rerouted = 44, since V0_1_1;
         Leased = 45, since V0_1_1;
         TtlExtended = 46, since V0_1_1;
+        Finished = 47, since V0_1_1;
     }
 }
 
@@ -53,6 +54,7 @@ impl Body {
             Body::Epoch { .. } => EntryKind::Epoch,
             Body::Publish(_) => EntryKind::Publish,
             Body::Settle(_) | Body::KeysForgotten { .. } | Body::WallClock { .. } => EntryKind::Settle,
+            Body::Finished(_) => EntryKind::Finished,
             Body::AttemptEnded(_) => EntryKind::AttemptEnded,
             Body::Floor { .. } => EntryKind::Floor,
             Body::QueueCreated { .. } => EntryKind::QueueCreated,

@@ -5,6 +5,7 @@
 
 mod cancelled;
 mod encoding;
+mod finished;
 mod item;
 mod kind;
 mod moved;
@@ -21,6 +22,7 @@ use crate::seen_clients::ClientKey;
 use crate::stored_leases::StoredLease;
 
 pub use cancelled::Cancelled;
+pub use finished::{Endings, Finished};
 pub use item::{Item, ItemHead, ItemKey, ItemWriter};
 pub use kind::{EntryKind, MOVED_KIND, PUBLISH_KIND};
 pub use moved::{Moved, Origin};
@@ -50,6 +52,8 @@ pub enum Body {
     Publish(Publish),
     /// A group is done with messages.
     Settle(Settle),
+    /// The same with the outcome, and with dead letters and records.
+    Finished(Box<Finished>),
     /// Deliveries ended without being settled, and counted.
     AttemptEnded(AttemptEnded),
     /// Deliveries with receipts begin, or get other deadlines.

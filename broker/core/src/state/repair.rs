@@ -12,23 +12,48 @@ use crate::messages::Facts;
 use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 
+/// How the name of a queue begins whose own name is lost.
+const RECOVERED: &str = "recovered-";
+
+/// How long such a queue keeps its records: a year.
+const RECOVERED_RECORDS_MS: u64 = 365 * 24 * 3_600_000;
+
 impl State {
     /// Makes a queue named `recovered-N` for one whose own row is lost, unless the queue is there. Load the other queues' own rows first.
     pub fn adopt_queue(&mut self, now: Millis, id: QueueId) {
         if self.queues.contains_key(&id) {
             return;
         }
+        if id.is_records() {
+            return self.adopt_records(now, id.owner());
+        }
         let name = self.free_name(id);
         self.names.insert(Arc::clone(&name), id);
         // Its limits are not known, and it may hold more than the usual ones allow.
-        let options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::default() };
+        let mut options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::default() };
+        if let Some(stream) = self.queue(id.records()) {
+            (options.keep_finished_ms, options.keep_finished_bytes) = (stream.options.max_age_ms, stream.options.max_bytes);
+        }
         self.queues.insert(id, Queue::new(id, name, options, now));
         self.next_queue = self.next_queue.max(id.0.saturating_add(1));
         self.dirty.queues.insert(id);
     }
 
+    /// Makes the stream of a queue's records, whose own row is lost.
+    fn adopt_records(&mut self, now: Millis, id: QueueId) {
+        self.adopt_queue(now, id);
+        let owner = self.queues.get_mut(&id).expect("it was just adopted");
+        if owner.name.starts_with(RECOVERED) && !owner.keeps_records() {
+            // Its limits are lost too, and without the option its records would go.
+            (owner.options.keep_finished_ms, owner.options.keep_finished_bytes) = (RECOVERED_RECORDS_MS, 0);
+            self.dirty.queues.insert(id);
+        }
+        self.uses(Format::V0_1_1);
+        self.make_records(now, id);
+    }
+
     fn free_name(&self, id: QueueId) -> Arc<str> {
-        let mut name = format!("recovered-{}", id.0);
+        let mut name = format!("{RECOVERED}{}", id.0);
         while self.names.contains_key(name.as_str()) {
             name.push_str("-again");
         }
@@ -76,6 +101,14 @@ impl State {
     pub fn mend(&mut self) {
         let mut ids: Vec<QueueId> = self.queues.keys().copied().collect();
         ids.sort_unstable();
+        let streams = ids.split_off(ids.partition_point(|id| !id.is_records()));
+        for id in streams {
+            self.queues.get_mut(&id).expect("it was just listed").mend();
+            if !self.queues.contains_key(&id.owner()) {
+                self.adopt_queue(self.clock, id.owner());
+                ids.push(id.owner());
+            }
+        }
         for id in ids {
             // Rows of different commits may give two queues one name.
             if self.names.get(&self.queues[&id].name) != Some(&id) {
@@ -89,6 +122,7 @@ impl State {
             self.next_group = queue.groups.keys().map(|group| group.0.saturating_add(1)).fold(self.next_group, u32::max);
             self.dirty.queues.insert(id);
             self.dirty.groups.extend(queue.groups.keys().map(|group| (id, *group)));
+            self.follow_record_options(self.clock, id);
         }
         self.mend_schedules();
         self.loaded();

@@ -7,12 +7,14 @@
 //! | times | for each position the difference from the one before |
 //! | keys | their number, and 8 bytes for each position so far; then the late times |
 //! | expiries | their number, and one for each position so far |
+//! | extensions, in format 9 | a 0 and a list of `extension.rs`, if a stored message has one |
 //! | lanes and priorities, in format 4 | runs that cover the stored messages: how many messages, the lane in 8 bytes, the priority |
 //!
 //! The last part is there only while a stored message has a lane or a priority. Without it the row has the first format.
 
 use super::Chunk;
 use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::extension;
 use crate::messages::CHUNK;
 use crate::properties::{Priority, Properties};
 
@@ -70,6 +72,10 @@ impl Chunk {
             let expiry = from.varint()?;
             chunk.expiries.push(expiry);
             chunk.note_expiry(expiry);
+        }
+        if from.clone().byte() == Ok(extension::MARK) {
+            from.byte()?;
+            extension::read_all(from, |_tag, _from| Ok(false))?;
         }
         if !from.is_empty() {
             chunk.decode_lanes_and_priorities(from)?;

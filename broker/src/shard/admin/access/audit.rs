@@ -231,6 +231,7 @@ impl Admin<'_> {
             Body::Epoch { .. }
             | Body::Publish(_)
             | Body::Settle(_)
+            | Body::Finished(_)
             | Body::FilteredOut(_)
             | Body::Rerouted(_)
             | Body::AttemptEnded(_)

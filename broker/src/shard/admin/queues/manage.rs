@@ -83,6 +83,11 @@ impl Admin<'_> {
             let text = format!("a dead letter queue ignores lanes; set the lane options on `{source}`, where they apply to a redrive");
             return Err(ErrorCode::InvalidArgument.with(text));
         }
+        if let Some(source) = queue.source_name().filter(|_| options.keep_finished_ms != 0) {
+            let text =
+                format!("a dead letter queue keeps no records; set keep_finished on `{source}`, which then records its dead letters");
+            return Err(ErrorCode::InvalidArgument.with(text));
+        }
         self.check_lane_by(queue, &options.lane_by)?;
         self.check_rules(queue, options.rules)?;
         check_options(self.parts(), self.state(), &options)?;
