@@ -93,6 +93,8 @@ fields! {
     lane_max_in_flight,
     keep_finished_ms,
     keep_finished_bytes,
+    burst,
+    lane_burst,
 }
 
 /// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless it says otherwise. It does not
@@ -106,8 +108,8 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
     read(&mut options, given).map_err(word)?;
     if is_new && options.mode == Mode::Stream {
         (options.lane_max_messages, options.lane_max_in_flight) = (given.lane_max_messages(), given.lane_max_in_flight());
-        options.lane_rate = None;
         options.keep_finished_ms = given.keep_finished_ms();
+        (options.lane_rate, options.lane_burst) = (None, given.lane_burst());
         options.max_messages = given.max_messages.unwrap_or(0);
         if given.on_full.is_none() {
             options.on_full = OnFull::DropOldest;
@@ -149,7 +151,11 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
 
 /// Whether one of the options about lanes is set.
 pub(crate) fn has_lane_options(options: &QueueOptions) -> bool {
-    !options.lane_by.is_empty() || options.lane_max_messages != 0 || options.lane_max_in_flight != 0 || options.lane_rate.is_some()
+    !options.lane_by.is_empty()
+        || options.lane_max_messages != 0
+        || options.lane_max_in_flight != 0
+        || options.lane_rate.is_some()
+        || options.lane_burst != 0
 }
 
 /// The path of a field, as far as it can be checked without the contract. Empty: none.

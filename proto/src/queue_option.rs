@@ -395,6 +395,16 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         scope: Scope::Lane,
     },
     QueueOption {
+        number: 35,
+        name: "burst",
+        flag: Some("burst"),
+        kind: ValueKind::CountOrNone,
+        default: "none",
+        sentence: "Deliveries that a group may get at once beyond its rate, after it has left that many unused.",
+        field: Field::U32(|options| &mut options.burst),
+        scope: Scope::Lane,
+    },
+    QueueOption {
         number: 26,
         name: "lane_max_in_flight",
         flag: Some("lane-max-in-flight"),
@@ -412,6 +422,16 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "Most deliveries of one lane to one group in a time, such as 10/s.",
         field: Field::Text(|options| &mut options.lane_rate),
+        scope: Scope::Group,
+    },
+    QueueOption {
+        number: 36,
+        name: "lane_burst",
+        flag: Some("lane-burst"),
+        kind: ValueKind::CountOrNone,
+        default: "none",
+        sentence: "Deliveries that one lane may get at once beyond its rate, after it has left that many unused.",
+        field: Field::U32(|options| &mut options.lane_burst),
         scope: Scope::Group,
     },
     QueueOption {

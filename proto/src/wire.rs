@@ -1007,6 +1007,10 @@ pub struct QueueOptions {
     pub keep_finished_bytes: ::core::option::Option<u64>,
     #[prost(string, optional, tag = "34")]
     pub find_by: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint32, optional, tag = "35")]
+    pub burst: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "36")]
+    pub lane_burst: ::core::option::Option<u32>,
 }
 /// QUEUE_CREATE: creates a queue. If it exists with the same options, that is no error. With other options the reply is `queue-exists`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1179,6 +1183,63 @@ pub struct Purged {
     /// DEAD_LETTERS_PURGE: there may be more. Ask again with this `from_seq`.
     #[prost(uint64, optional, tag = "2")]
     pub next_seq: ::core::option::Option<u64>,
+    /// As in `Fetched`.
+    #[prost(message, optional, tag = "3")]
+    pub searched: ::core::option::Option<Searched>,
+}
+/// MESSAGES_PURGE: one step of a purge of the messages that a lane or a filter selects, also delayed and leased ones. Needs `0.1.1`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessagesPurge {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only the messages of this lane. Empty: the unnamed lane.
+    #[prost(string, optional, tag = "2")]
+    pub lane: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in `Peek`. A request needs a lane, a filter, or both.
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+    /// Count the messages, and remove none.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+    /// The `next` of the last reply. Absent: the first step.
+    #[prost(message, optional, tag = "5")]
+    pub cursor: ::core::option::Option<PurgeCursor>,
+}
+/// Where a purge goes on. It reads the delayed messages first. It leaves the messages that were published after its first step.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeCursor {
+    /// When the first step ran.
+    #[prost(uint64, tag = "1")]
+    pub began_ms: u64,
+    /// The end of the queue at that time.
+    #[prost(uint64, tag = "2")]
+    pub end_seq: u64,
+    /// The number of the next delayed message at that time.
+    #[prost(uint64, tag = "3")]
+    pub end_delayed: u64,
+    /// The last delayed message that was read: when it is due. 0: none.
+    #[prost(uint64, tag = "4")]
+    pub after_due: u64,
+    /// Its number.
+    #[prost(uint64, tag = "5")]
+    pub after_number: u64,
+    /// The end of the queue when all delayed messages were read. Absent: they are not.
+    #[prost(uint64, optional, tag = "6")]
+    pub until_seq: ::core::option::Option<u64>,
+    /// The next position to read.
+    #[prost(uint64, tag = "7")]
+    pub from_seq: u64,
+}
+/// MESSAGES_PURGED: the reply to MESSAGES_PURGE.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessagesPurged {
+    /// How many messages this step has removed, or would remove.
+    #[prost(uint64, tag = "1")]
+    pub messages: u64,
+    /// Where the next step begins. Absent: the purge is complete.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<PurgeCursor>,
     /// As in `Fetched`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
@@ -1706,6 +1767,9 @@ pub struct ScheduleSet {
     /// The message expires this long after its scheduled time. 0: never. Default: the queue's `message_ttl`.
     #[prost(uint64, optional, tag = "13")]
     pub ttl_ms: ::core::option::Option<u64>,
+    /// Each time is published later by a fixed delay below this one, which comes from the names of queue and schedule. 0: none. Needs `0.1.1`.
+    #[prost(uint64, optional, tag = "14")]
+    pub jitter_ms: ::core::option::Option<u64>,
 }
 /// SCHEDULE_INFO, SCHEDULE_PAUSE, SCHEDULE_RESUME, SCHEDULE_RUN and SCHEDULE_DELETE: names a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1797,6 +1861,9 @@ pub struct ScheduleInfo {
     /// A sentence for people, if other schedulers read its cron expression differently. Needs `0.1.1`.
     #[prost(string, tag = "19")]
     pub warning: ::prost::alloc::string::String,
+    /// As in `ScheduleSet`. The times in `next` include its delay.
+    #[prost(uint64, tag = "20")]
+    pub jitter_ms: u64,
 }
 /// A time of a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -131,6 +131,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
             raw.send(opcode, id, &wire::MessageName { queue, group, seq: Some(0), ..wire::MessageName::default() });
         }
         Opcode::DeadLetters | Opcode::DeadLettersByError | Opcode::DeadLettersPurge => raw.send(opcode, id, &letters),
+        Opcode::MessagesPurge => raw.send(opcode, id, &wire::MessagesPurge { queue, ..wire::MessagesPurge::default() }),
         Opcode::Redrive => raw.send(opcode, id, &wire::Redrive { letters: Some(letters), ..wire::Redrive::default() }),
         Opcode::ScheduleCreate | Opcode::ScheduleUpdate => {
             raw.send(opcode, id, &wire::ScheduleSet { queue, ..wire::ScheduleSet::default() })

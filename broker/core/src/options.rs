@@ -275,6 +275,10 @@ pub struct QueueOptions {
     pub lane_max_in_flight: u64,
     /// Deliveries of one lane to one group.
     pub lane_rate: Option<Rate>,
+    /// Deliveries to one group beyond its rate. 0: none.
+    pub burst: u32,
+    /// Deliveries of one lane beyond its rate. 0: none.
+    pub lane_burst: u32,
     /// What the contract's value rules do. Options that an older version has stored say `Off`.
     pub rules: Rules,
     /// Whether a consumer may create its group.
@@ -326,6 +330,8 @@ impl Default for QueueOptions {
             rate: None,
             lane_max_in_flight: 0,
             lane_rate: None,
+            burst: 0,
+            lane_burst: 0,
             rules: Rules::Warn,
             groups: Groups::Auto,
             dead_letter_queue: String::new(),
@@ -406,6 +412,7 @@ impl QueueOptions {
         let later = later.chain([Field::since(Format::V0_1_1, self.on_unmatched.number())]);
         let keep_bytes = Field::since(Format::V0_1_1, self.keep_finished_bytes).unless(KEEP_FINISHED_BYTES);
         let later = later.chain([Field::since(Format::V0_1_1, self.keep_finished_ms), keep_bytes]);
+        let later = later.chain([self.burst, self.lane_burst].map(|burst| Field::since(Format::V0_1_1, burst.into())));
         first.into_iter().map(Field::first).chain(flow.map(of_flow)).chain(later).chain([of_flow(self.lane_by.len() as u64)]).collect()
     }
 
@@ -469,6 +476,8 @@ impl QueueOptions {
             on_unmatched: if format < Format::V0_1_1 { OnUnmatched::Drop } else { OnUnmatched::from_number(from.varint()?)? },
             keep_finished_ms: if format < Format::V0_1_1 { 0 } else { from.varint()? },
             keep_finished_bytes: if format < Format::V0_1_1 { KEEP_FINISHED_BYTES } else { from.varint()? },
+            burst: if format < Format::V0_1_1 { 0 } else { from.u32("burst")? },
+            lane_burst: if format < Format::V0_1_1 { 0 } else { from.u32("lane_burst")? },
             lane_by: from.text()?.to_owned(),
             dead_letter_queue: from.text()?.to_owned(),
             receipt_key: has_key.then(|| from.array()).transpose()?,

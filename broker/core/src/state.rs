@@ -290,6 +290,7 @@ impl State {
             Body::Purged { queue, to, delayed_to } => self.purged(queue, to, delayed_to),
             Body::Sought { queue, group, to } => self.sought(queue, group, to),
             Body::SettledThrough { queue, group, through } => self.settled_through(queue, group, through),
+            Body::DelayedKeysForgotten { queue, ids } => self.delayed_keys_forgotten(queue, ids),
             Body::KeysForgotten { queue, seqs } => self.keys_forgotten(queue, seqs),
             Body::WallClock { ahead_ms } => {
                 self.wall.stepped(now, ahead_ms);

@@ -56,15 +56,15 @@ impl Stored {
 }
 
 fn lane(name: &str, max_in_flight: Option<u64>, pause: Pause) -> Control {
-    Control::Lane(LaneException { name: name.to_owned(), limits: OwnLimits { max_in_flight, rate: None }, pause })
+    Control::Lane(LaneException { name: name.to_owned(), limits: OwnLimits { max_in_flight, rate: None, burst: None }, pause })
 }
 
 /// Controls of every kind, on the queue and on its group.
 fn controlled() -> Stored {
     let mut stored = Stored::with_group();
     let options = GroupOptions {
-        limits: OwnLimits { max_in_flight: Some(5), rate: Some(Some(Rate { count: 3, span_ms: 100 })) },
-        lane_limits: OwnLimits { max_in_flight: Some(0), rate: Some(None) },
+        limits: OwnLimits { max_in_flight: Some(5), rate: Some(Some(Rate { count: 3, span_ms: 100 })), burst: None },
+        lane_limits: OwnLimits { max_in_flight: Some(0), rate: Some(None), burst: None },
         max_deliveries: Some(9),
         retry_backoff_ms: Some((1, 2)),
         visibility_timeout_ms: None,

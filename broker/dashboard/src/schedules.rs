@@ -131,7 +131,12 @@ fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
         ("Dropped", info.dropped),
     ];
     let ttl = info.message.as_ref().and_then(|message| message.ttl_ms).map(|ttl| ("Time to live", duration::format_ms(ttl)));
-    next.chain([("After missed times", info.missed.clone())]).chain(counts.map(|(name, times)| (name, count(times)))).chain(ttl).collect()
+    let jitter = (info.jitter_ms > 0).then(|| ("Jitter", duration::format_ms(info.jitter_ms)));
+    next.chain(jitter)
+        .chain([("After missed times", info.missed.clone())])
+        .chain(counts.map(|(name, times)| (name, count(times))))
+        .chain(ttl)
+        .collect()
 }
 
 fn view(info: wire::ScheduleInfo) -> ScheduleView {

@@ -105,7 +105,7 @@ pub struct Redriven {
 pub struct Purged {
     /// Messages that were removed.
     pub purged: u64,
-    /// Only for dead letters with `where`.
+    /// Only with `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub searched: Option<Searched>,
 }

@@ -26,6 +26,8 @@ pub struct Schedule {
     pub tz: String,
     /// `last` or `all`.
     pub missed: String,
+    /// Each time is published later by a fixed delay below this one. The next times include it. 0: none.
+    pub jitter_ms: u64,
     /// It publishes nothing until it is resumed.
     pub paused: bool,
     /// Its next five times; in a list only one. A paused schedule has none.
@@ -108,6 +110,7 @@ impl Schedule {
             every_ms: Some(info.every_ms).filter(|interval| *interval > 0),
             tz: info.tz,
             missed: info.missed,
+            jitter_ms: info.jitter_ms,
             paused: info.paused,
             next: info.next.into_iter().map(|time| time.local).collect(),
             last_run: info.last_run.map(|run| ScheduleRun {

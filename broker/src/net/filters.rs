@@ -20,6 +20,7 @@ pub(super) fn expressions_of(operation: &Operation) -> Vec<&str> {
         Operation::DeadLetters(wanted) | Operation::DeadLettersByError(wanted) | Operation::DeadLettersPurge(wanted) => {
             (&wanted.filter, &[])
         }
+        Operation::MessagesPurge(purge) => (&purge.filter, &[]),
         Operation::Redrive(redrive) => (redrive.letters.as_ref().map_or("", |wanted| &wanted.filter), &[]),
         Operation::Control(control) if let Some(Change::Update(changes)) = &control.change => (changes.filter(), &control.others),
         Operation::ChangePreview(change) => ("", &change.groups),

@@ -53,7 +53,8 @@ fn running(state: &State) -> impl Iterator<Item = (&Key, &Schedule)> {
 /// The schedules that are not paused, and have times between their last one and `wall`.
 pub(super) fn due(state: &State, wall: Millis) -> Vec<DueSchedule> {
     let due = |((queue, name), schedule): (&Key, &Schedule)| {
-        let times = Some(times_of(schedule)?.count(schedule.progress.through, wall)).filter(|times| *times > 0)?;
+        let times = Some(times_of(schedule)?.count(schedule.progress.through, schedule.definition.jitter.due_through(wall)))
+            .filter(|times| *times > 0)?;
         let messages = if schedule.definition.missed == Missed::All { times.min(CATCH_UP_MAX) } else { 1 };
         Some(DueSchedule { queue: state.queue(*queue)?.name.to_string(), name: name.to_string(), times, messages })
     };

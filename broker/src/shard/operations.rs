@@ -68,6 +68,7 @@ impl Shard {
             RefusalsGet(queue) => self.refusals_get(&queue.name),
             DeadLetters(dead_letters) => self.admin().dead_letters(dead_letters),
             Redrive(redrive) => self.admin().redrive(requester, redrive),
+            MessagesPurge(purge) => self.admin().messages_purge(purge),
             DeadLettersPurge(dead_letters) => self.admin().dead_letters_purge(requester, dead_letters),
             ScheduleCreate(set) => self.admin().schedule_create(set),
             ScheduleUpdate(set) => self.admin().schedule_update(set),

@@ -79,6 +79,12 @@ const SCHEDULE: &[Key] = &[
     key("every", Shape::Duration, "It runs at this interval, which is at least 1s.", &["interval"]),
     key("tz", Shape::Text, "The time zone, such as Europe/Berlin. Default: UTC.", &["timezone", "time_zone", "zone"]),
     key("missed", Shape::Word(&["last", "all"]), "If several times have waited: last publishes the newest, all publishes each.", &[]),
+    key(
+        "jitter",
+        Shape::Duration,
+        "It publishes later by a fixed delay below this one, which comes from its name. Default: 0.",
+        &["spread"],
+    ),
     key("body", Shape::Body, "The message: a table, or text. Text is JSON if the queue has a contract.", &["payload", "message"]),
     key("hex", Shape::Text, "The message: bytes in hexadecimal.", &[]),
     key("raw", Shape::Text, "The message: the bytes of this file.", &["file"]),

@@ -74,6 +74,7 @@ pub struct ScheduleConfig {
     pub every: Option<Spanned<String>>,
     pub tz: Option<Spanned<String>>,
     pub missed: Option<Spanned<String>>,
+    pub jitter: Option<Spanned<String>>,
     /// A table has become JSON.
     pub body: Option<Spanned<String>>,
     pub hex: Option<Spanned<String>>,
@@ -152,7 +153,7 @@ fn schedule(table: &mut Table<'_, '_>) -> Option<ScheduleConfig> {
     let count = |keys: &[&str]| keys.iter().filter(|key| table.has(key)).count();
     let (timings, messages, at) = (count(&["cron", "every"]), count(&["body", "hex", "raw"]), table.span.start);
     let [cron, tz, missed, hex, raw, key, lane] = ["cron", "tz", "missed", "hex", "raw", "key", "lane"].map(|key| table.text(key));
-    let [every, priority, ttl] = ["every", "priority", "ttl"].map(|key| table.flag_value(key));
+    let [every, jitter, priority, ttl] = ["every", "jitter", "priority", "ttl"].map(|key| table.flag_value(key));
     let (body, headers) = (body(table), headers(table));
     let name = name(table, "schedule", "add `name = \"nightly\"`");
     match timings {
@@ -163,7 +164,7 @@ fn schedule(table: &mut Table<'_, '_>) -> Option<ScheduleConfig> {
     if messages > 1 {
         table.note(at, "`body`, `hex` and `raw` exclude each other", "keep one of them");
     }
-    Some(ScheduleConfig { name: name?, cron, every, tz, missed, body, hex, raw, headers, key, lane, priority, ttl })
+    Some(ScheduleConfig { name: name?, cron, every, tz, missed, jitter, body, hex, raw, headers, key, lane, priority, ttl })
 }
 
 /// The key `name`, which is taken last.

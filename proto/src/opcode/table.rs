@@ -75,6 +75,9 @@ macro_rules! opcode_table {
                 QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { repeat: always, needs: Right(Look), queue: name };
                 QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged
                     { needs: Right(Manage), queue: name, audit: "queue.purge" };
+                MessagesPurge = 0xe8, "MESSAGES_PURGE", client, MessagesPurge -> MessagesPurged {
+                    feature: V0_1_1("a purge of some messages"), needs: Right(Manage), queue: queue, audit: "messages.purge"
+                };
                 GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, audit: "group.create" };
                 Control = 0x90, "CONTROL", client, Control -> Controlled {
@@ -189,6 +192,7 @@ macro_rules! opcode_table {
                 Controls = 0x93, "CONTROLS", broker, Controls;
                 Lanes = 0x95, "LANES", broker, Lanes;
                 QueuePurged = 0x66, "QUEUE_PURGED", broker, Purged;
+                MessagesPurged = 0xe9, "MESSAGES_PURGED", broker, MessagesPurged;
                 Explained = 0x6b, "EXPLAINED", broker, Explained;
                 DelayedCancelled = 0xa1, "DELAYED_CANCELLED", broker, DelayedCancelled;
                 StoredPage = 0xa3, "STORED_PAGE", broker, StoredPage;

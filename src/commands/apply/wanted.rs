@@ -70,6 +70,7 @@ pub(super) enum ScheduleKey {
     Every(u64),
     Tz(String),
     Missed(String),
+    Jitter(u64),
     /// JSON if the queue has a contract, else plain text.
     Body(String),
     Payload(Vec<u8>),
@@ -192,11 +193,12 @@ impl Reader<'_> {
         type Parse<'a> = &'a dyn Fn(&str) -> Result<Key, String>;
         let config = self.config;
         let raw = |path: &str| read_raw(&config.relative(path.as_ref())).map(Key::Payload).map_err(|failure| failure.sentence());
-        let keys: [(&str, &Option<Spanned<String>>, &str, Parse<'_>); 11] = [
+        let keys: [(&str, &Option<Spanned<String>>, &str, Parse<'_>); 12] = [
             ("cron", &schedule.cron, "", &|text| Ok(Key::Cron(text.to_owned()))),
             ("every", &schedule.every, "write it as 30s or 5m", &|text| duration::parse_ms(text).map(Key::Every)),
             ("tz", &schedule.tz, "", &|text| Ok(Key::Tz(text.to_owned()))),
             ("missed", &schedule.missed, "", &|text| Ok(Key::Missed(text.to_owned()))),
+            ("jitter", &schedule.jitter, "write it as 30s or 5m", &|text| duration::parse_ms(text).map(Key::Jitter)),
             ("body", &schedule.body, "", &|text| Ok(Key::Body(text.to_owned()))),
             ("hex", &schedule.hex, "write two digits for each byte, such as 0a03", &|text| parse_hex(text).map(|hex| Key::Payload(hex.0))),
             ("raw", &schedule.raw, "write the path from the folder of this file", &raw),

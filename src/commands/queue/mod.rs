@@ -74,9 +74,9 @@ enum QueueCommand {
     /// Publish the messages of a `queue dump` from stdin, with their ids, headers, keys and times
     #[command(after_help = load::EXAMPLES)]
     Load(load::LoadArgs),
-    /// Remove all messages of a queue, with delayed and leased ones; groups, options and contract stay
+    /// Remove all or some messages of a queue, with delayed and leased ones; groups, options and contract stay
     #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders --yes      # in a script\n  \
-        qwer-q queue purge orders --finished")]
+        qwer-q queue purge mails --lane acme --dry-run\n  qwer-q queue purge orders --finished")]
     Purge(purge::PurgeArgs),
     /// Delete a queue with its messages, groups, schedules and contract; its dead letters stay in QUEUE.dlq
     #[command(after_help = "Examples:\n  qwer-q queue delete orders\n  qwer-q queue delete orders --yes     # in a script\n  \

@@ -2,23 +2,46 @@
 
 use clap::Args;
 use qwerq_broker::quantity::counted;
+use qwerq_proto::wire;
 
 use super::{DestroyArgs, messages};
+use crate::broker;
 use crate::failure::Failure;
+use crate::input::filter;
+use crate::output::search::SearchReport;
 use crate::output::{progress, say};
 
 #[derive(Debug, Args)]
 pub(super) struct PurgeArgs {
     /// Erase the records of its finished messages instead, with their results
-    #[arg(long)]
+    #[arg(long, conflicts_with = "some")]
     finished: bool,
     #[command(flatten)]
+    selection: Selection,
+    /// Count the messages that --lane or --where selects, and remove none
+    #[arg(long, requires = "some")]
+    dry_run: bool,
+    #[command(flatten)]
     destroy: DestroyArgs,
+}
+
+#[derive(Debug, Args)]
+#[group(id = "some", multiple = true)]
+struct Selection {
+    /// Only the messages of this lane; '' is the unnamed lane
+    #[arg(long, value_name = "LANE")]
+    lane: Option<String>,
+    /// Only the messages whose payload matches this CEL expression
+    #[arg(long = "where", value_name = "EXPRESSION", value_parser = filter::parse)]
+    expression: Option<String>,
 }
 
 pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
     if args.finished {
         return records(&args.destroy).await;
+    }
+    if args.selection.lane.is_some() || args.selection.expression.is_some() {
+        return some(args).await;
     }
     let name = &*args.destroy.queue;
     args.destroy.confirmation.ask(&format!("remove all messages of queue {name}"))?;
@@ -27,6 +50,26 @@ pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
     let removed = client.purge_queue(name).await?;
     progress.finish_and_clear();
     say(format!("removed {} from queue {name}", messages(removed)))
+}
+
+async fn some(PurgeArgs { selection: Selection { lane, expression }, dry_run, destroy, .. }: PurgeArgs) -> Result<(), Failure> {
+    let name = &*destroy.queue;
+    if !dry_run {
+        destroy.confirmation.ask(&format!("remove the selected messages of queue {name}, which --dry-run counts"))?;
+    }
+    let client = destroy.broker.connect().await?;
+    let purge = wire::MessagesPurge { queue: name.to_owned(), lane, filter: expression.unwrap_or_default(), dry_run, cursor: None };
+    let (report, mut removed) = (SearchReport::on(progress::spinner("{spinner} searching ({elapsed}){msg}")), 0);
+    let watch = |step: &wire::MessagesPurged| {
+        removed += step.messages;
+        step.searched.iter().for_each(|searched| report.step(searched));
+    };
+    let outcome = client.purge_messages(purge, watch).await;
+    drop(report);
+    if outcome.is_ok() || removed > 0 && !dry_run {
+        say(format!("{} {} from queue {name}", if dry_run { "would remove" } else { "removed" }, messages(removed)))?;
+    }
+    outcome.map(drop).map_err(|error| broker::failure(error, Some(name)))
 }
 
 async fn records(args: &DestroyArgs) -> Result<(), Failure> {

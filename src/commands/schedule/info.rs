@@ -43,6 +43,7 @@ fn facts(info: &ScheduleInfo) -> Vec<(&'static str, String)> {
         ("warning", info.warning.clone()),
         ("tz", info.tz.clone()),
         ("missed", info.missed.clone()),
+        ("jitter", if info.jitter_ms == 0 { String::new() } else { duration::format_ms(info.jitter_ms) }),
         ("state", view::state(info).to_owned()),
         ("cause", info.cause_text.clone()),
         ("waiting", counted(info.waiting, "due and not published yet")),

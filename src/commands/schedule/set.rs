@@ -58,6 +58,9 @@ struct Settings {
     /// most 1,000 [default: last]
     #[arg(long, value_name = "last|all", value_parser = ["last", "all"], hide_possible_values = true)]
     missed: Option<String>,
+    /// Publish later by a fixed delay below this one. It comes from the name, so schedules with the same times are spread [default: 0]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
+    jitter: Option<u64>,
     /// The message: JSON if the queue has a contract, else plain text
     #[arg(long, value_name = "TEXT", group = "source", value_parser = text::argument)]
     body: Option<String>,
@@ -154,6 +157,7 @@ async fn request(client: &Client, args: &Settings, schedule: &NameArgs) -> Resul
         every_ms: args.every,
         tz: args.tz.clone(),
         missed: args.missed.clone(),
+        jitter_ms: args.jitter,
         payload: payload.map(Into::into),
         headers: args.headers.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect(),
         replaces_headers: args.no_headers,

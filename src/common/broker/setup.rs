@@ -111,6 +111,7 @@ fn schedule(info: wire::ScheduleInfo) -> Schedule {
         every_ms: Some(info.every_ms).filter(|ms| *ms > 0),
         tz: Some(info.tz),
         missed: Some(info.missed),
+        jitter_ms: Some(info.jitter_ms),
         payload: Some(message.payload),
         headers: message.headers,
         replaces_headers: true,

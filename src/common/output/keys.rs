@@ -52,6 +52,7 @@ pub fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> 
         ("every", set.every_ms.map(|ms| duration::format_ms(ms).into())),
         ("tz", Some(set.tz().into())),
         ("missed", Some(set.missed().into())),
+        ("jitter", set.jitter_ms.filter(|ms| *ms > 0).map(|ms| duration::format_ms(ms).into())),
         (message_key, Some(message)),
         ("headers", Some(headers.into())),
         ("key", Some(set.ordering_key().into())),

@@ -39,6 +39,8 @@ pub struct OwnLimits {
     pub max_in_flight: Option<u64>,
     /// Most deliveries. `Some(None)`: no limit.
     pub rate: Option<Option<Rate>>,
+    /// Deliveries beyond the rate. 0: none.
+    pub burst: Option<u32>,
 }
 
 /// The options that a group has instead of its queue's. `None`: the queue's option applies.

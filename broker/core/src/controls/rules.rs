@@ -18,11 +18,23 @@ pub struct Limits {
     pub max_in_flight: u64,
     /// Most deliveries.
     pub rate: Option<Rate>,
+    /// Deliveries that a span may have beyond the rate. It has no effect without a rate.
+    pub burst: u32,
 }
 
 impl Limits {
     fn under(self, own: OwnLimits) -> Limits {
-        Limits { max_in_flight: own.max_in_flight.unwrap_or(self.max_in_flight), rate: own.rate.unwrap_or(self.rate) }
+        Limits {
+            max_in_flight: own.max_in_flight.unwrap_or(self.max_in_flight),
+            rate: own.rate.unwrap_or(self.rate),
+            burst: own.burst.unwrap_or(self.burst),
+        }
+    }
+
+    /// Whether they can hold a message back.
+    #[must_use]
+    pub fn limit_anything(self) -> bool {
+        self.max_in_flight != 0 || self.rate.is_some()
     }
 }
 
@@ -54,13 +66,15 @@ impl Rules<'_> {
     /// The limits of the whole group.
     #[must_use]
     pub fn limits(self) -> Limits {
-        Limits { max_in_flight: self.options.max_in_flight, rate: self.options.rate }.under(self.group.options.limits)
+        Limits { max_in_flight: self.options.max_in_flight, rate: self.options.rate, burst: self.options.burst }
+            .under(self.group.options.limits)
     }
 
     /// The limits of a lane without an exception.
     #[must_use]
     pub fn usual_lane_limits(self) -> Limits {
-        Limits { max_in_flight: self.options.lane_max_in_flight, rate: self.options.lane_rate }.under(self.group.options.lane_limits)
+        Limits { max_in_flight: self.options.lane_max_in_flight, rate: self.options.lane_rate, burst: self.options.lane_burst }
+            .under(self.group.options.lane_limits)
     }
 
     /// The limits of a lane, by the hash of its name.
@@ -87,7 +101,9 @@ impl Rules<'_> {
     #[must_use]
     pub fn limits_anything(self, now: Millis) -> bool {
         let mut exceptions = self.queue.lanes.values().chain(self.group.lanes.values());
-        [self.limits(), self.usual_lane_limits()] != [Limits::default(); 2] || exceptions.any(|exception| exception.is_in_force(now))
+        self.limits().limit_anything()
+            || self.usual_lane_limits().limit_anything()
+            || exceptions.any(|exception| exception.is_in_force(now))
     }
 
     /// Deliveries before failure handling.

@@ -16,18 +16,37 @@ fn option<'a, T>(from: &mut Decoder<'a>, read: impl FnOnce(&mut Decoder<'a>) -> 
     (from.byte()? != 0).then(|| read(from)).transpose()
 }
 
+/// In the first byte of [`OwnLimits`]: a burst follows that byte.
+const HAS_BURST: u8 = 2;
+
 impl OwnLimits {
+    fn format(self) -> Format {
+        if self.burst.is_some() { Format::V0_1_1 } else { Format::FLOW_CONTROL }
+    }
+
     fn encode(self, out: &mut Vec<u8>) {
-        put_option(out, self.max_in_flight.map(|max| [max]));
+        out.push(u8::from(self.max_in_flight.is_some()) | if self.burst.is_some() { HAS_BURST } else { 0 });
+        self.burst.map(u64::from).into_iter().chain(self.max_in_flight).for_each(|number| put_varint(out, number));
         put_option(out, self.rate.map(Rate::numbers));
     }
 
     fn decode(from: &mut Decoder<'_>) -> Result<OwnLimits, DecodeError> {
-        Ok(OwnLimits { max_in_flight: option(from, Decoder::varint)?, rate: option(from, Rate::decode)? })
+        let flags = from.byte()?;
+        Ok(OwnLimits {
+            burst: (flags & HAS_BURST != 0).then(|| from.u32("burst")).transpose()?,
+            max_in_flight: (flags & 1 != 0).then(|| from.varint()).transpose()?,
+            rate: option(from, Rate::decode)?,
+        })
     }
 }
 
 impl GroupOptions {
+    /// The oldest format that holds them.
+    #[must_use]
+    pub fn format(self) -> Format {
+        self.limits.format().max(self.lane_limits.format())
+    }
+
     fn encode(self, out: &mut Vec<u8>) {
         let GroupOptions { limits, lane_limits, max_deliveries, retry_backoff_ms, visibility_timeout_ms } = self;
         limits.encode(out);
@@ -61,6 +80,15 @@ impl LaneException {
 }
 
 impl Control {
+    /// The oldest format that holds it.
+    pub(crate) fn format(&self) -> Format {
+        match self {
+            Control::Pause(_) => Format::FLOW_CONTROL,
+            Control::Options(options) => options.format(),
+            Control::Lane(lane) => lane.limits.format(),
+        }
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Control::Pause(pause) => {
@@ -90,7 +118,7 @@ impl Control {
 
 impl Controls {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(Format::FLOW_CONTROL.0);
+        out.push(self.lanes.values().map(|lane| lane.limits.format()).fold(self.options.format(), Format::max).0);
         put_varint(out, self.pause.0);
         self.options.encode(out);
         put_varint(out, self.lanes.len() as u64);

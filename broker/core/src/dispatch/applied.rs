@@ -3,7 +3,7 @@
 use crate::dispatch::consumers::adaptive::is_controlled;
 use crate::dispatch::consumers::notices::NoticeKind;
 use crate::dispatch::context::Context;
-use crate::dispatch::select::limits::InitialRates;
+use crate::dispatch::select::meter::InitialRates;
 use crate::dispatch::select::suspects::Isolation;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::entry::{Applied, AttemptEnded, Origin, Rerouted};

@@ -55,7 +55,7 @@ use retention::Retention;
 use select::filtering::Filters;
 pub use select::filtering::Verdict;
 pub use select::key_batches::KEY_BATCH_MAX;
-use select::limits::InitialRates;
+use select::meter::InitialRates;
 use select::unmatched::Routing;
 use steps::StepScheduler;
 

@@ -89,6 +89,11 @@ impl Entry {
                 put_varint(out, u64::from(group.0));
                 StoredLease::encode_all(leases.iter().copied(), out);
             }
+            Body::DelayedKeysForgotten { queue, ids } => {
+                put_varint(out, u64::from(queue.0));
+                put_varint(out, ids.len() as u64);
+                ids.iter().for_each(|id| out.extend_from_slice(&id.0));
+            }
             Body::TtlExtended { queue, ttl_ms } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, *ttl_ms);
@@ -205,6 +210,10 @@ impl Body {
             EntryKind::Settle => Body::of_settlement(Settle { queue: queue(from)?, group: group(from)?, seqs: seqs(from)? }),
             EntryKind::AttemptEnded => Body::AttemptEnded(AttemptEnded { queue: queue(from)?, group: group(from)?, ended: ended(from)? }),
             EntryKind::Leased => Body::Leased(Leased { queue: queue(from)?, group: group(from)?, leases: StoredLease::decode_all(from)? }),
+            EntryKind::DelayedKeysForgotten => Body::DelayedKeysForgotten {
+                queue: queue(from)?,
+                ids: (0..from.count("ids")?).map(|_| from.array().map(crate::MessageId)).collect::<Result<_, _>>()?,
+            },
             EntryKind::TtlExtended => Body::TtlExtended { queue: queue(from)?, ttl_ms: from.varint()? },
             EntryKind::Floor => Body::Floor { queue: queue(from)?, to: from.varint()? },
             EntryKind::QueueCreated => {
@@ -325,6 +334,7 @@ mod tests {
                 group: GroupId(2),
                 leases: vec![(9, StoredLease { id: (3, 4), attempt: 2, granted_at: 50, deadline: 77 })],
             }),
+            Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
             Body::Settle(Settle { queue: QueueId(1), group: GroupId(2), seqs: vec![5, 6, 7, 3, u64::MAX, 0] }),
             Body::AttemptEnded(AttemptEnded {

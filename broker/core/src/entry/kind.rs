@@ -36,6 +36,7 @@ stored_kinds! {
         Rerouted = 44, since V0_1_1;
         Leased = 45, since V0_1_1;
         TtlExtended = 46, since V0_1_1;
+        DelayedKeysForgotten = 78, since V0_1_1;
         Finished = 47, since V0_1_1;
     }
 }
@@ -81,6 +82,7 @@ impl Body {
             Body::FilteredOut(_) => EntryKind::FilteredOut,
             Body::Rerouted(_) => EntryKind::Rerouted,
             Body::Leased(_) => EntryKind::Leased,
+            Body::DelayedKeysForgotten { .. } => EntryKind::DelayedKeysForgotten,
             Body::TtlExtended { .. } => EntryKind::TtlExtended,
             Body::Skipped { kind } => return *kind,
         };

@@ -230,6 +230,13 @@ pub enum Body {
         /// Where they were.
         seqs: Vec<Seq>,
     },
+    /// The idempotency keys of delayed messages are forgotten, because a purge removes these messages.
+    DelayedKeysForgotten {
+        /// Their queue.
+        queue: QueueId,
+        /// Their ids.
+        ids: Vec<crate::MessageId>,
+    },
     /// The offset between the wall clock and the logical clock has changed.
     WallClock {
         /// How far the wall clock is ahead. Negative: it is behind.

@@ -143,7 +143,8 @@ impl Agenda {
         let mut runs = Vec::new();
         let Some(schedule) = state.schedules().get(key).filter(|schedule| !schedule.is_paused) else { return runs };
         let (mut after, missed) = (schedule.progress.through, schedule.definition.missed);
-        let due = times.count(after, wall);
+        let jitter = schedule.definition.jitter;
+        let due = times.count(after, jitter.due_through(wall));
         let previous = schedule.progress.last_run.map(|run| run.seq).filter(|_| due > 0 && missed == Missed::Last);
         if let Some(seq) = previous.filter(|seq| is_unsettled(state, key.0, *seq, takes)) {
             self.put(key, WaitSet::Unsettled(seq)).waiting = Some(Blocker::Unsettled(seq));
@@ -157,8 +158,8 @@ impl Agenda {
         let reason = self.waiting(key).map_or(Reason::Down, Blocker::reason);
         let mut skip = due.saturating_sub(if missed == Missed::Last { 1 } else { CATCH_UP_MAX });
         while let Some(time) = times.next(after, skip) {
-            if time > wall || runs.len() == max {
-                self.put(key, WaitSet::Time(time));
+            if jitter.due_at(time) > wall || runs.len() == max {
+                self.put(key, WaitSet::Time(jitter.due_at(time)));
                 break;
             }
             runs.push(Run { key: key.clone(), after: Some(after), time, at: wall, missed: skip, reason });

@@ -10,8 +10,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use crate::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::properties::Priority;
+use crate::stored::key_hash;
 
 pub use agenda::{Agenda, Blocker};
 
@@ -88,6 +90,41 @@ impl Template {
     }
 }
 
+/// A fixed delay of all times of one schedule. It spreads schedules that have the same times.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Jitter {
+    /// What users set. 0: there is no delay.
+    pub max_ms: u64,
+    /// The delay, which is below that. It is stored, so that no later version moves it.
+    pub delay_ms: u64,
+}
+
+impl Jitter {
+    /// The jitter of the schedule with these names. It is the same on every broker.
+    #[must_use]
+    pub fn new(max_ms: u64, queue: &str, name: &str) -> Jitter {
+        Jitter { max_ms, delay_ms: key_hash(&format!("{queue}/{name}")).checked_rem(max_ms).unwrap_or(0) }
+    }
+
+    /// The newest time of its schedule that is due when the wall clock shows `wall`.
+    #[must_use]
+    pub fn due_through(self, wall: Millis) -> Millis {
+        wall.saturating_sub(self.delay_ms)
+    }
+
+    /// When a time of its schedule is due.
+    #[must_use]
+    pub fn due_at(self, time: Millis) -> Millis {
+        time.saturating_add(self.delay_ms)
+    }
+
+    /// The oldest format that holds a schedule with it.
+    #[must_use]
+    pub fn format(self) -> Format {
+        if self.max_ms == 0 { Format::FLOW_CONTROL } else { Format::V0_1_1 }
+    }
+}
+
 /// What users set of a schedule. The core stores the expression and the zone as text, so a schedule loads whatever they mean.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
@@ -97,6 +134,8 @@ pub struct Definition {
     pub zone: String,
     /// What becomes of missed times.
     pub missed: Missed,
+    /// How long after each time it publishes.
+    pub jitter: Jitter,
     /// What it publishes.
     pub message: Template,
 }
@@ -251,7 +290,7 @@ impl Schedule {
     /// The change that ends its pause.
     #[must_use]
     pub fn resume(&self, times: Option<&impl Times>, wall: Millis) -> Change {
-        Change::Resume(self.skip(times, wall))
+        Change::Resume(self.skip(times, self.definition.jitter.due_through(wall)))
     }
 
     fn skip(&self, times: Option<&impl Times>, wall: Millis) -> Skip {

@@ -1,14 +1,17 @@
-//! The bytes of schedules, in entries and rows. All of them belong to format 4.
+//! The bytes of schedules, in entries and rows. They belong to format 4, and those with a jitter to format 9.
 
 use std::sync::Arc;
 
-use super::{Change, Definition, Key, LastRun, Missed, Progress, Reason, Run, Schedule, Skip, Template, Timing};
+use super::{Change, Definition, Jitter, Key, LastRun, Missed, Progress, Reason, Run, Schedule, Skip, Template, Timing};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::QueueId;
 use crate::properties::Priority;
 
 /// The version of both rows.
 const VERSION: u8 = 1;
+
+/// In the byte of the rule for missed times: a jitter follows.
+const HAS_JITTER: u8 = 0x80;
 
 fn put_optional(out: &mut Vec<u8>, value: Option<u64>) {
     out.push(u8::from(value.is_some()));
@@ -34,7 +37,8 @@ fn newer(what: &'static str, number: u8) -> DecodeError {
 
 impl Definition {
     fn encode(&self, out: &mut Vec<u8>) {
-        let Definition { timing, zone, missed, message: Template { payload, headers, ordering_key, lane, priority, ttl_ms } } = self;
+        let Definition { timing, zone, missed, jitter, message: Template { payload, headers, ordering_key, lane, priority, ttl_ms } } =
+            self;
         match timing {
             Timing::Cron(expression) => {
                 out.push(1);
@@ -46,7 +50,11 @@ impl Definition {
             }
         }
         put_bytes(out, zone.as_bytes());
-        out.push(u8::from(*missed == Missed::All));
+        out.push(u8::from(*missed == Missed::All) | if jitter.max_ms > 0 { HAS_JITTER } else { 0 });
+        if jitter.max_ms > 0 {
+            put_varint(out, jitter.max_ms);
+            put_varint(out, jitter.delay_ms);
+        }
         put_bytes(out, payload);
         put_varint(out, headers.len() as u64);
         for text in headers.iter().flat_map(|(name, value)| [name, value]).chain([ordering_key, lane]) {
@@ -58,14 +66,17 @@ impl Definition {
 
     fn decode(from: &mut Decoder<'_>) -> Result<Definition, DecodeError> {
         let text = |from: &mut Decoder<'_>| from.text().map(str::to_owned);
+        let timing = match from.byte()? {
+            1 => Timing::Cron(text(from)?),
+            2 => Timing::Every(from.varint()?),
+            other => return Err(newer("timing of a schedule", other)),
+        };
+        let (zone, flags) = (text(from)?, from.byte()?);
         Ok(Definition {
-            timing: match from.byte()? {
-                1 => Timing::Cron(text(from)?),
-                2 => Timing::Every(from.varint()?),
-                other => return Err(newer("timing of a schedule", other)),
-            },
-            zone: text(from)?,
-            missed: match from.byte()? {
+            timing,
+            zone,
+            jitter: if flags & HAS_JITTER == 0 { Jitter::default() } else { Jitter { max_ms: from.varint()?, delay_ms: from.varint()? } },
+            missed: match flags & !HAS_JITTER {
                 0 => Missed::Last,
                 1 => Missed::All,
                 other => return Err(newer("rule for missed times", other)),

@@ -3,7 +3,6 @@
 use super::State;
 use crate::controls::{Control, Controls};
 use crate::entry::Applied;
-use crate::format::Format;
 use crate::ids::{GroupId, Millis, QueueId};
 
 impl State {
@@ -25,9 +24,10 @@ impl State {
 
     pub(super) fn controlled(&mut self, now: Millis, id: QueueId, group: Option<GroupId>, control: Control) -> Applied {
         let Some(controls) = self.queues.get_mut(&id).and_then(|queue| queue.controls_mut(group)) else { return Applied::Nothing };
+        let format = control.format();
         controls.change(now, control);
         self.dirty.controls.insert((id, group));
-        self.uses(Format::FLOW_CONTROL);
+        self.uses(format);
         Applied::Controlled(id, group)
     }
 }

@@ -3,11 +3,13 @@
 //! An entry names a delay key and not its message, because that message may be in a batch that is not applied yet. `admit/delay_keys.rs`
 //! foresees what happens here, so that the shard can answer.
 
+use std::collections::BTreeSet;
+
 use super::{Dirty, Space, State};
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::entry::{Applied, Cancelled, Item};
 use crate::format::Format;
-use crate::ids::{Millis, QueueId};
+use crate::ids::{MessageId, Millis, QueueId};
 use crate::queue::Queue;
 
 impl State {
@@ -15,6 +17,15 @@ impl State {
     #[must_use]
     pub fn unsaved_delayed(&self) -> usize {
         self.dirty.delayed.len()
+    }
+
+    pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
+        self.uses(Format::V0_1_1);
+        let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
+        let ids: BTreeSet<_> = ids.into_iter().collect();
+        let forgotten = queue.dedup.forget_of(|remembered| remembered.seq.is_none() && ids.contains(&remembered.id));
+        self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
+        Applied::Nothing
     }
 
     pub(super) fn cancelled(&mut self, id: QueueId, which: Cancelled) -> Applied {

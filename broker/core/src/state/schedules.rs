@@ -61,6 +61,7 @@ impl State {
             (Change::Delete, Some(_)) => None,
         };
         if let Some(schedule) = changed {
+            self.uses(schedule.definition.jitter.format());
             self.schedules.insert(key.clone(), schedule);
         }
         self.uses(Format::FLOW_CONTROL);

@@ -292,7 +292,13 @@ impl World {
             ttl_ms: self.dice.one_in(2).then_some(0),
         };
         let missed = if self.dice.one_in(3) { Missed::All } else { Missed::Last };
-        Definition { timing: Timing::Every(self.dice.within(1, 3) * 1_000), zone: "UTC".to_owned(), missed, message }
+        Definition {
+            timing: Timing::Every(self.dice.within(1, 3) * 1_000),
+            zone: "UTC".to_owned(),
+            missed,
+            jitter: qwerq_core::schedule::Jitter::default(),
+            message,
+        }
     }
 
     /// What an operator does to a schedule.

@@ -158,15 +158,48 @@ pub(crate) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Remove all messages of a queue
+/// Which messages a purge removes. Without `lane` and `where` it removes all.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PurgeQuery {
+    /// Only the messages of this lane. Empty: the unnamed lane.
+    lane: Option<String>,
+    /// Only the messages whose payload matches this CEL expression.
+    #[serde(rename = "where")]
+    filter: Option<String>,
+    /// Count the messages that `lane` or `where` selects, and remove none.
+    dry_run: Option<bool>,
+}
+
+/// Remove all or some messages of a queue
 ///
 /// Delayed and leased ones too; groups, options and contract stay.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name"), PurgeQuery),
     request_body = Nothing,
     responses((status = 200, description = "How many there were", body = Purged))
 )]
-pub(crate) async fn purge(Session(mut session): Session, Path(name): Path<String>, NoBody: NoBody) -> Result<Json<Purged>, Problem> {
-    let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
-    Ok(Json(Purged { purged: purged.messages, searched: None }))
+pub(crate) async fn purge(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+    Query(PurgeQuery { lane, filter, dry_run }): Query<PurgeQuery>,
+    NoBody: NoBody,
+) -> Result<Json<Purged>, Problem> {
+    let dry_run = dry_run.unwrap_or(false);
+    if lane.is_none() && filter.is_none() && !dry_run {
+        let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
+        return Ok(Json(Purged { purged: purged.messages, searched: None }));
+    }
+    let mut purge = wire::MessagesPurge { queue: name, lane, filter: filter.unwrap_or_default(), dry_run, cursor: None };
+    let mut sum = Purged { purged: 0, searched: None };
+    loop {
+        let step = session.ask(op::MessagesPurge, &purge).await?;
+        sum.purged += step.messages;
+        qwerq_json::Searched::add(&mut sum.searched, step.searched);
+        purge.cursor = step.next;
+        if step.next.is_none() {
+            return Ok(Json(sum));
+        }
+    }
 }

@@ -26,6 +26,8 @@ pub(crate) struct ScheduleSettings {
     /// `last` (default): one message goes for the newest of several times that have waited. `all`: one goes for each, at most 1,000.
     #[schema(example = "last")]
     missed: Option<String>,
+    /// Each time is published later by a fixed delay below so many milliseconds. It comes from the names of queue and schedule.
+    jitter_ms: Option<u64>,
     /// The message in protobuf's JSON, by the queue's contract. On a queue without one the JSON itself is the payload.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
@@ -54,6 +56,7 @@ impl ScheduleSettings {
             every_ms,
             tz,
             missed,
+            jitter_ms,
             body,
             payload_text,
             payload_base64,
@@ -72,6 +75,7 @@ impl ScheduleSettings {
             every_ms,
             tz,
             missed,
+            jitter_ms,
             payload,
             headers,
             replaces_headers,

@@ -1,4 +1,4 @@
-//! Searches, dumps, redrives, purges of dead letters and moves. Their client keeps the cursor and asks for one page after the other, so each
+//! Searches, dumps, redrives, purges in steps and moves. Their client keeps the cursor and asks for one page after the other, so each
 //! request is a job of one step.
 //!
 //! If the turn has no budget left, the request waits in the queue of its session, and later commands wait behind it (`waiting.rs`).
@@ -24,6 +24,7 @@ pub(in crate::shard) fn is_page(command: &Command) -> bool {
             | Operation::DeadLetters(_)
             | Operation::DeadLettersByError(_)
             | Operation::DeadLettersPurge(_)
+            | Operation::MessagesPurge(_)
             | Operation::Redrive(_) => true,
             _ => false,
         },

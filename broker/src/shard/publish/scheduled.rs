@@ -142,7 +142,10 @@ impl Shard {
         self.leader.pending.add(queue, &new_message(&item, size), id);
         let expires_at = match item.ttl_ms.unwrap_or(queue.options.message_ttl_ms) {
             0 => 0,
-            ttl => self.clock.when(run.time).saturating_add(ttl),
+            ttl => {
+                let jitter = self.state.schedules().get(&run.key).filter(|_| run.after.is_some()).map(|it| it.definition.jitter);
+                self.clock.when(jitter.unwrap_or_default().due_at(run.time)).saturating_add(ttl)
+            }
         };
         let mut stored = Vec::with_capacity(item.payload.len() + 128);
         content(&item, id, self.clock.wall_at(now), version).encode(&mut stored);

@@ -11,7 +11,9 @@ const LOOKED_AT_MAX: usize = 10;
 /// The wall-clock time that the schedule has not published yet, and the schedule.
 pub(in crate::shard) fn overdue_schedule<'a>(state: &'a State, agenda: &Agenda, queue: QueueId) -> Option<(Millis, &'a Key, &'a Schedule)> {
     let waiting = state.schedules().of(queue, "").filter(|(key, schedule)| !schedule.is_paused && agenda.waiting(key).is_some());
-    let due = |schedule: &Schedule| Calendar::of(&schedule.definition, schedule.start).ok()?.next(schedule.progress.through, 0);
+    let due = |Schedule { definition, start, progress, .. }: &Schedule| {
+        Some(definition.jitter.due_at(Calendar::of(definition, *start).ok()?.next(progress.through, 0)?))
+    };
     waiting.take(LOOKED_AT_MAX).filter_map(|(key, schedule)| Some((due(schedule)?, key, schedule))).min_by_key(|(due, ..)| *due)
 }
 

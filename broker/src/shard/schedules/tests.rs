@@ -24,7 +24,7 @@ const DAY: Millis = 24 * HOUR;
 fn definition(timing: Timing, zone: &str) -> Definition {
     let (ordering_key, lane) = (String::new(), String::new());
     let message = Template { payload: [].into(), headers: Vec::new(), ordering_key, lane, priority: Priority::DEFAULT, ttl_ms: None };
-    Definition { timing, zone: zone.to_owned(), missed: Missed::Last, message }
+    Definition { timing, zone: zone.to_owned(), missed: Missed::Last, jitter: qwerq_core::schedule::Jitter::default(), message }
 }
 
 fn calendar(expression: &str, zone: &str) -> Calendar {

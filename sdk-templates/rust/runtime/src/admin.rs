@@ -153,6 +153,22 @@ impl Client {
         Ok(response.messages)
     }
 
+    /// Removes the messages of a lane, or those that match a filter, in steps. It returns how many, and calls `watch` after each step.
+    ///
+    /// # Errors
+    /// `queue-not-found`, `invalid-expression`, `unsupported` before version 0.1.1; see [`Error`]. What was removed before is gone.
+    pub async fn purge_messages(&self, mut purge: wire::MessagesPurge, mut watch: impl FnMut(&wire::MessagesPurged)) -> Result<u64, Error> {
+        let mut removed = 0;
+        loop {
+            let step = self.ask(op::MessagesPurge, &purge).await?;
+            watch(&step);
+            (removed, purge.cursor) = (removed + step.messages, step.next);
+            if step.next.is_none() {
+                return Ok(removed);
+            }
+        }
+    }
+
     /// Creates a consumer group that begins at `start_at`.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::feature::{self, Needed};
 use crate::filters;
 use crate::subscription::StartAt;
 use crate::wire_time::millis;
@@ -56,6 +57,11 @@ impl std::fmt::Display for Target {
     }
 }
 
+/// The newest feature that changes of own options need. An older broker would ignore that part.
+pub(crate) fn needed_by(changes: &wire::OptionChanges) -> Option<Needed> {
+    changes.set.as_ref().and_then(feature::needed_by_burst).or(filters::needed().filter(|_| changes.filter.is_some()))
+}
+
 impl Client {
     /// Stops deliveries for `duration`, or without one until [`Client::resume`]. Publishes and leases go on. It replaces an earlier pause
     /// of the same target.
@@ -83,7 +89,10 @@ impl Client {
     }
 
     async fn control(&self, target: &Target, change: Change) -> Result<wire::Controlled, Error> {
-        let needed = filters::needed().filter(|_| matches!(&change, Change::Update(changes) if changes.filter.is_some()));
+        let needed = match &change {
+            Change::Update(changes) => needed_by(changes),
+            _ => None,
+        };
         self.ask_needing(needed, op::Control, &target.request(change)).await
     }
 
@@ -92,9 +101,10 @@ impl Client {
     /// # Errors
     /// `group-exists`, `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see [`Error`].
     pub async fn create_group_with(&self, queue: &str, group: &str, start_at: StartAt, options: wire::QueueOptions) -> Result<(), Error> {
-        let change = Change::Update(wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: None });
+        let changes = wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: None };
+        let (needed, change) = (needed_by(&changes), Change::Update(changes));
         let request = wire::Control { create_at: Some(start_at.into_wire()), ..Target::queue(queue).group(group).request(change) };
-        self.ask(op::Control, &request).await.map(drop)
+        self.ask_needing(needed, op::Control, &request).await.map(drop)
     }
 
     /// The pauses of a queue and its groups, and the groups' own options and filters. A broker that is too old has none.

@@ -23,6 +23,9 @@ impl Features {
 
 /// The newest feature that a queue's options need.
 pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
+    if let Some(needed) = needed_by_burst(options) {
+        return Some(needed);
+    }
     // An older broker does what `drop` says.
     if options.on_unmatched.as_ref().is_some_and(|word| word != "drop") {
         return Feature::V0_1_1.needed_for("keeping unmatched messages");
@@ -41,6 +44,11 @@ pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
     let texts = [&options.lane_by, &options.rate, &options.lane_rate];
     let has_flow_control = counts.iter().any(Option::is_some) || texts.iter().any(|text| text.is_some());
     Feature::FlowControl.needed_for("lanes and limits of deliveries").filter(|_| has_flow_control)
+}
+
+/// The feature that the bursts among these options need.
+pub(crate) fn needed_by_burst(options: &wire::QueueOptions) -> Option<Needed> {
+    Feature::V0_1_1.needed_for("a burst").filter(|_| options.burst() > 0 || options.lane_burst() > 0)
 }
 
 /// The broker lacks the feature that `what` needs. With `maybe_stored` an earlier connection has sent the request to a newer broker.

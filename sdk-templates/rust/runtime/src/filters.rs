@@ -82,9 +82,10 @@ impl Client {
         start_at: StartAt,
         options: wire::QueueOptions,
     ) -> Result<wire::Controlled, Error> {
-        let change = Change::Update(wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: Some(checked(expression)?) });
+        let changes = wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: Some(checked(expression)?) };
+        let (needed, change) = (crate::controls::needed_by(&changes), Change::Update(changes));
         let request = wire::Control { create_at: Some(start_at.into_wire()), ..Target::queue(queue).group(group).request(change) };
-        self.ask_needing(needed(), op::Control, &request).await
+        self.ask_needing(needed, op::Control, &request).await
     }
 
     /// Gives a consumer group another filter, or none. It also applies to the messages that wait. One that no group takes any more

@@ -7,6 +7,12 @@ use qwerq_proto::wire::{ScheduleInfo, ScheduleList, ScheduleName, ScheduleSet};
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::feature::{Feature, Needed};
+
+/// An older broker would ignore a jitter.
+fn needed_by(schedule: &ScheduleSet) -> Option<Needed> {
+    Feature::V0_1_1.needed_for("the jitter of a schedule").filter(|_| schedule.jitter_ms() > 0)
+}
 
 impl Client {
     /// Creates a schedule, which publishes a message at set times. Creating the same one again changes nothing.
@@ -14,7 +20,7 @@ impl Client {
     /// # Errors
     /// `schedule-exists`, `invalid-argument`, `schema-violation`; see [`Error`].
     pub async fn create_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
-        self.ask(op::ScheduleCreate, schedule).await
+        self.ask_needing(needed_by(schedule), op::ScheduleCreate, schedule).await
     }
 
     /// Changes the fields of a schedule that are set. It begins anew if its times change, or if the broker's clock was set back.
@@ -22,7 +28,7 @@ impl Client {
     /// # Errors
     /// `schedule-not-found`, `invalid-argument`, `schema-violation`; see [`Error`].
     pub async fn update_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
-        self.ask(op::ScheduleUpdate, schedule).await
+        self.ask_needing(needed_by(schedule), op::ScheduleUpdate, schedule).await
     }
 
     /// A schedule with its message, its next times and its last run.

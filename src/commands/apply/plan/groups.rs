@@ -101,7 +101,7 @@ impl Planner<'_> {
                 }
                 continue;
             };
-            let has_lanes = value.lane_max_in_flight.is_some() || value.lane_rate.is_some();
+            let has_lanes = value.lane_max_in_flight.is_some() || value.lane_rate.is_some() || value.lane_burst.is_some();
             if has_lanes && self.options.mode == Mode::Stream {
                 let what = format!("`{}` is a stream, which has no lanes", self.wanted.name);
                 self.plan.mistakes.note(&given.place, what, "limit the whole group with `max_in_flight` or `rate`");

@@ -123,6 +123,7 @@ impl Planner<'_> {
             ScheduleKey::Every(ms) => (set.cron, set.every_ms) = (None, Some(ms)),
             ScheduleKey::Tz(zone) => set.tz = Some(zone),
             ScheduleKey::Missed(rule) => set.missed = Some(rule),
+            ScheduleKey::Jitter(ms) => set.jitter_ms = Some(ms),
             ScheduleKey::Body(text) => {
                 let payload = match &self.contract {
                     Some(typed) => typed.json()?.encode(&text).map_err(|why| format!("the body is {why}"))?,

@@ -155,6 +155,7 @@ fn of_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Unde
         ScheduleKey::Body(_) | ScheduleKey::Payload(_) => matches!(key, "body" | "hex"),
         ScheduleKey::Tz(_) => key == "tz",
         ScheduleKey::Missed(_) => key == "missed",
+        ScheduleKey::Jitter(_) => key == "jitter",
         ScheduleKey::Headers(_) => key == "headers",
         ScheduleKey::Key(_) => key == "key",
         ScheduleKey::Lane(_) => key == "lane",

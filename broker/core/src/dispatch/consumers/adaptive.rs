@@ -15,7 +15,7 @@ use crate::queue::Queue;
 
 /// Whether a queue's options or a group's controls ask for lanes or limits.
 pub(crate) fn is_controlled(queue: &Queue, group: &Group) -> bool {
-    !queue.options.lane_by.is_empty() || all_limits(queue, group).any(|limits| limits != Limits::default())
+    !queue.options.lane_by.is_empty() || all_limits(queue, group).any(Limits::limit_anything)
 }
 
 impl GroupDispatch {

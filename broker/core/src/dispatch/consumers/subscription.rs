@@ -47,6 +47,8 @@ pub(crate) struct Pull {
     pub(crate) takes_batches: bool,
     /// A message did not fit any more.
     pub(crate) full: bool,
+    /// How many messages it can take after the next one.
+    pub(crate) room: u32,
 }
 
 #[derive(Debug)]
@@ -107,7 +109,8 @@ impl Subscription {
     }
 
     pub(crate) fn pull(subscribe: &Subscribe, holder: Holder, takes_batches: bool) -> Subscription {
-        Subscription { pull: Some(Pull { holder, takes_batches, full: false }), ..Subscription::new(subscribe) }
+        let room = subscribe.bounds.messages.saturating_sub(1);
+        Subscription { pull: Some(Pull { holder, takes_batches, full: false, room }), ..Subscription::new(subscribe) }
     }
 
     pub(crate) fn has_credit(&self) -> bool {

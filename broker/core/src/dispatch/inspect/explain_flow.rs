@@ -6,8 +6,9 @@ use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::inspect::obstacle::{Obstacle, Scope};
 use crate::dispatch::select::eligibility::is_spent;
 use crate::dispatch::select::lanes::Slot;
-use crate::dispatch::select::limits::{Meter, has_room};
+use crate::dispatch::select::limits::has_room;
 use crate::dispatch::select::line::PlaceInLine;
+use crate::dispatch::select::meter::Meter;
 use crate::ids::Seq;
 use crate::properties::{Priority, Properties};
 
@@ -32,7 +33,7 @@ impl GroupDispatch {
             if !has_room(limits.max_in_flight, in_flight) {
                 return Some(Obstacle::AtLimit { scope, in_flight, limit: limits.max_in_flight });
             }
-            let remaining_ms = meter.allows_at(limits.rate?, &self.lanes.start).saturating_sub(now);
+            let remaining_ms = meter.allows_at(limits, &self.lanes.start).saturating_sub(now);
             (remaining_ms > 0).then_some(Obstacle::OverRate { scope, rate: limits.rate?, remaining_ms })
         };
         let (lane, unused) = (self.lanes.find(name).map(|slot| self.lanes.get(slot)), Meter::default());

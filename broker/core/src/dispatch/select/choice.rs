@@ -126,9 +126,12 @@ impl GroupDispatch {
         Some(Picked::new(context, *seq, context.queue.messages().get(*seq)?, suspect.lane, Source::Suspects))
     }
 
-    /// Removes the picked message from its lane, and counts it against the limits.
+    /// Removes the picked message from its lane, and counts it against the limits. `room`: how many more its fetch can take.
     #[inline]
-    pub(crate) fn take(&mut self, context: Context<'_>, picked: &Picked) {
+    pub(crate) fn take(&mut self, context: Context<'_>, picked: &Picked, room: u32) {
+        if room > 0 {
+            self.lanes.start.note_batch(context.now);
+        }
         let is_again = match picked.from {
             Source::Cursor(key) => {
                 self.cursor = picked.seq + 1;
@@ -154,10 +157,11 @@ impl GroupDispatch {
             }
         };
         let in_flight = self.lanes.get(picked.lane).in_flight;
-        self.lanes.delivered(picked.lane, is_again, context);
-        if let Some(rate) = context.rules().limits().rate {
-            self.meter.count(rate, &self.lanes.start, context.now);
-            let allows_at = self.meter.allows_at(rate, &self.lanes.start);
+        self.lanes.delivered(picked.lane, is_again, room, context);
+        let limits = context.rules().limits();
+        if let Some(rate) = limits.rate {
+            self.meter.count(limits, &self.lanes.start, context.now, room);
+            let allows_at = self.meter.allows_at(limits, &self.lanes.start);
             self.lanes.bottleneck.count(rate, allows_at, picked.at, in_flight, context.now);
         }
     }

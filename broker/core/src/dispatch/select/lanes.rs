@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 
 use crate::dispatch::context::Context;
-use crate::dispatch::select::limits::{self, Bottleneck, InitialRates, Meter, NEVER};
+use crate::dispatch::select::limits::{self, Bottleneck, NEVER};
 use crate::dispatch::select::line::{Line, PlaceInLine};
+use crate::dispatch::select::meter::{InitialRates, Meter};
 use crate::dispatch::select::rank::{Moment, Next, Rank, Share, next_of};
 use crate::dispatch::select::turns::Turns;
 use crate::ids::{Millis, Seq};
@@ -251,18 +252,16 @@ impl Lanes {
         }
     }
 
-    /// Counts a delivery. `is_again`: `None` for one outside the lane's order.
+    /// Counts a delivery. `is_again`: `None` for one outside the lane's order. `room`: how many more its fetch can take.
     #[inline]
-    pub(crate) fn delivered(&mut self, slot: Slot, is_again: Option<bool>, context: Context<'_>) {
+    pub(crate) fn delivered(&mut self, slot: Slot, is_again: Option<bool>, room: u32, context: Context<'_>) {
         self.last_delivery = self.last_delivery.next(context.queue.next_seq());
         let lane = &mut self.all[slot.index()];
         lane.last_delivery = self.last_delivery;
         lane.in_flight += 1;
         lane.redelivered_last = is_again.unwrap_or(lane.redelivered_last);
-        if lane.has_rate
-            && let Some(rate) = context.rules().lane_limits(lane.name).rate
-        {
-            lane.meter.count(rate, &self.start, context.now);
+        if lane.has_rate {
+            lane.meter.count(context.rules().lane_limits(lane.name), &self.start, context.now, room);
             self.read_rules(slot, context);
         }
         self.arrange(slot);
@@ -406,7 +405,7 @@ impl Lanes {
         let limits = rules.lane_limits(lane.name);
         let opens_at = lane.meter.opens_at(limits, rules.lane_pause(lane.name), &self.start);
         (lane.max_in_flight, lane.has_rate, lane.is_stopped) = (limits.max_in_flight, limits.rate.is_some(), opens_at > context.now);
-        let timer = if lane.is_stopped && opens_at != NEVER { opens_at } else { lane.meter.recovers_at() };
+        let timer = if lane.is_stopped && opens_at != NEVER { opens_at } else { lane.meter.recovers_at(&self.start) };
         if timer > context.now && lane.timer.is_none_or(|set| timer < set) {
             if let Some(set) = lane.timer.replace(timer) {
                 self.timers.remove(&(set, slot));

@@ -1,11 +1,8 @@
-//! Rate limits, limits in flight and pauses of groups and lanes.
+//! The limits of groups and lanes, and which of them holds a group back.
 //!
-//! The settings are in [`controls`](crate::controls). Rates use the generic cell rate algorithm (GCRA), with the interval 1.01 T/N and the
-//! tolerance T/100 for N deliveries in the time T.
+//! The settings are in [`controls`](crate::controls). `meter.rs` counts deliveries against a rate.
 
-use std::collections::BTreeSet;
-
-use crate::controls::{Limits, Pause};
+use crate::controls::Limits;
 use crate::group::Group;
 use crate::ids::Millis;
 use crate::queue::Queue;
@@ -20,60 +17,6 @@ const SCARCE_TIMES: Millis = 4;
 /// The upper bound of that time.
 const SCARCE_MS_MAX: Millis = 600_000;
 
-/// The GCRA state of one rate.
-#[derive(Debug, Clone, Copy)]
-struct Gcra {
-    rate: Rate,
-    /// The theoretical time of the next delivery. It counts in 1/(100 N) ms, in which interval and tolerance are whole numbers.
-    due: u128,
-}
-
-impl Gcra {
-    /// The state of an unused rate.
-    fn rested(rate: Rate) -> Gcra {
-        Gcra { rate, due: 0 }
-    }
-
-    /// The state of a rate that may have been exhausted just before `at`.
-    fn exhausted(rate: Rate, at: Millis) -> Gcra {
-        let gcra = Gcra::rested(rate);
-        Gcra { rate, due: u128::from(at) * gcra.per_ms() + gcra.interval() + gcra.tolerance() }
-    }
-
-    fn per_ms(self) -> u128 {
-        100 * u128::from(self.rate.count)
-    }
-
-    fn interval(self) -> u128 {
-        101 * u128::from(self.rate.span_ms)
-    }
-
-    fn tolerance(self) -> u128 {
-        u128::from(self.rate.span_ms) * u128::from(self.rate.count)
-    }
-
-    /// The first millisecond after a time. Two readings of the clock that differ by T may be less than T apart, so "at" is too early.
-    fn after(self, time: u128) -> Millis {
-        Millis::try_from(time / self.per_ms() + 1).unwrap_or(NEVER)
-    }
-}
-
-/// The rates that were in force when this dispatch began. Each waits one interval, since nobody knows what an earlier one delivered.
-#[derive(Debug, Default)]
-pub(crate) struct InitialRates {
-    at: Millis,
-    rates: BTreeSet<(u32, u64)>,
-}
-
-impl InitialRates {
-    pub(crate) fn new(queue: &Queue, group: &Group, at: Millis) -> InitialRates {
-        InitialRates {
-            at,
-            rates: all_limits(queue, group).filter_map(|limits| limits.rate).map(|rate| (rate.count, rate.span_ms)).collect(),
-        }
-    }
-}
-
 /// The limits of a group, those of its lanes, and those of each lane that has an exception.
 pub(crate) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Limits> + 'a {
     let rules = queue.rules(group);
@@ -85,44 +28,6 @@ pub(crate) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterato
 #[inline]
 pub(crate) fn has_room(max_in_flight: u64, in_flight: u64) -> bool {
     max_in_flight == 0 || in_flight < max_in_flight
-}
-
-/// Counts the deliveries of a group or lane against its rate. A changed rate resets it.
-#[derive(Debug, Default)]
-pub(crate) struct Meter(Option<Box<Gcra>>);
-
-impl Meter {
-    fn gcra(&self, rate: Rate, start: &InitialRates) -> Gcra {
-        match self.0.as_deref() {
-            Some(gcra) if gcra.rate == rate => *gcra,
-            _ if start.rates.contains(&(rate.count, rate.span_ms)) => Gcra::exhausted(rate, start.at),
-            _ => Gcra::rested(rate),
-        }
-    }
-
-    /// The time from which a rate allows the next delivery.
-    pub(crate) fn allows_at(&self, rate: Rate, start: &InitialRates) -> Millis {
-        let gcra = self.gcra(rate, start);
-        gcra.due.checked_sub(gcra.tolerance()).map_or(0, |earliest| gcra.after(earliest))
-    }
-
-    /// The time from which neither a rate nor a pause stops the next delivery.
-    #[inline]
-    pub(crate) fn opens_at(&self, limits: Limits, pause: Pause, start: &InitialRates) -> Millis {
-        limits.rate.map_or(0, |rate| self.allows_at(rate, start)).max(pause.0)
-    }
-
-    /// Counts a delivery.
-    pub(crate) fn count(&mut self, rate: Rate, start: &InitialRates, now: Millis) {
-        let mut gcra = self.gcra(rate, start);
-        gcra.due = gcra.due.max(u128::from(now) * gcra.per_ms()) + gcra.interval();
-        **self.0.get_or_insert_with(|| Box::new(gcra)) = gcra;
-    }
-
-    /// The time from which the deliveries that it has counted make no difference.
-    pub(crate) fn recovers_at(&self) -> Millis {
-        self.0.as_deref().map_or(0, |gcra| gcra.after(gcra.due))
-    }
 }
 
 /// Whether the rate of a group holds its messages back, or a lack of consumers. Lanes share what is scarce (`choice.rs`).

@@ -11,6 +11,7 @@ pub(super) mod keys;
 pub(super) mod lanes;
 pub(super) mod limits;
 pub(super) mod line;
+pub(super) mod meter;
 pub(super) mod rank;
 pub(super) mod reopening;
 pub(super) mod suspects;

@@ -11,7 +11,7 @@ impl Scenario {
     pub(super) fn control(&mut self, words: &[&str]) {
         let own = self.queue("q").and_then(|queue| queue.controls(Some(queue.group("g")?.id))).map(|controls| controls.options);
         let own = own.unwrap_or_default();
-        let most = |count: &str| OwnLimits { max_in_flight: Some(count.parse().expect("a number")), rate: None };
+        let most = |count: &str| OwnLimits { max_in_flight: Some(count.parse().expect("a number")), ..OwnLimits::default() };
         match words {
             ["stop", whom] => self.pause(whom, Pause::UNTIL_RESUMED),
             ["stop", whom, time] => self.pause(whom, Pause(self.now + millis(time))),

@@ -44,18 +44,19 @@ impl Model {
 impl Queue {
     pub(super) fn limits(&self, group: &Group, lane: Option<u64>) -> Limits {
         let (options, own) = (&self.options, group.controls.options);
-        let (narrowest_first, max_in_flight, rate) = match lane {
-            None => ([Some(own.limits), None, None], options.max_in_flight, options.rate),
+        let (narrowest_first, max_in_flight, rate, burst) = match lane {
+            None => ([Some(own.limits), None, None], options.max_in_flight, options.rate, options.burst),
             Some(lane) => {
                 let exception = |controls: &Controls| controls.lanes.get(&lane).map(|exception| exception.limits);
                 let all = [exception(&group.controls), exception(&self.controls), Some(own.lane_limits)];
-                (all, options.lane_max_in_flight, options.lane_rate)
+                (all, options.lane_max_in_flight, options.lane_rate, options.lane_burst)
             }
         };
         let set = || narrowest_first.iter().flatten();
         Limits {
             max_in_flight: set().find_map(|own| own.max_in_flight).unwrap_or(max_in_flight),
             rate: set().find_map(|own| own.rate).unwrap_or(rate),
+            burst: set().find_map(|own| own.burst).unwrap_or(burst),
         }
     }
 

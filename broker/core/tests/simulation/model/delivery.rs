@@ -66,6 +66,8 @@ impl Model {
             self.check_choice(key, seq, now);
         }
         assert_eq!(lease_ms, subscription.visibility_timeout_ms, "a lease lasts as long as the subscription asked for");
+        let held = self.leases.iter().filter(|lease| lease.serial == subscription.serial).count();
+        let room = subscription.pull.map_or(0, |_| subscription.bounds.messages - 1 - u32::try_from(held).unwrap());
         self.leases.push(Lease {
             id: lease_id,
             group: key,
@@ -82,7 +84,7 @@ impl Model {
             alone: suspect,
             acked: false,
         });
-        self.count_delivery(key, lane, self.queues[&queue].stored[&seq].at, now);
+        self.count_delivery(key, lane, self.queues[&queue].stored[&seq].at, now, room);
         self.next_copy += 1;
         let group = self.queues.get_mut(&queue).unwrap().groups.get_mut(&key.group).unwrap();
         group.delivered.insert(seq);

@@ -1,8 +1,9 @@
 //! When limits and pauses let a message go. And, apart from that, what they promise: no more leases than a limit, no more than N
-//! deliveries in any span of T, and none in a pause. `None` for a lane means the whole group.
+//! deliveries and the burst in any span of T, and none in a pause. `None` for a lane means the whole group.
 
 use std::collections::BTreeMap;
 
+use qwerq_core::controls::Limits;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::{Millis, Rate, State};
 
@@ -14,11 +15,32 @@ pub(crate) struct Rates {
     /// Those that were in force at the last start.
     at_start: Vec<Rate>,
     /// The rate of the last delivery that had one, and the times of all deliveries under it since the start.
-    since_start: BTreeMap<Option<u64>, (Rate, Vec<Millis>)>,
+    since_start: BTreeMap<Option<u64>, (Pace, Vec<Counted>)>,
     /// The rate in force, and the times of all deliveries under it, on a clock that no crash sets back.
-    ever: BTreeMap<Option<u64>, (Rate, Vec<Millis>)>,
+    ever: BTreeMap<Option<u64>, (Pace, Vec<Counted>)>,
+    /// When a fetch first had room for a batch since the start.
+    first_batch_at: Option<Millis>,
     /// The deliveries of `since_start` for the whole group.
     paced: Vec<Paced>,
+}
+
+/// A rate and its burst.
+type Pace = (Rate, u32);
+
+fn pace(limits: Limits) -> Option<Pace> {
+    Some((limits.rate?, limits.burst))
+}
+
+/// A delivery under a rate.
+#[derive(Clone, Copy)]
+struct Counted {
+    at: Millis,
+    /// How many more its fetch could take.
+    room: u32,
+    /// It was one that the rate had left unused, and that went to a fetch.
+    is_saved: bool,
+    /// The start during which it happened.
+    epoch: u64,
 }
 
 /// A delivery under the rate of its group.
@@ -37,7 +59,7 @@ impl Queue {
     pub(super) fn forget_other_rates(&mut self) {
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
             let mut ever = std::mem::take(&mut self.groups.get_mut(&id).unwrap().rates.ever);
-            ever.retain(|lane, (rate, _)| self.limits(&self.groups[&id], *lane).rate == Some(*rate));
+            ever.retain(|lane, (of, _)| pace(self.limits(&self.groups[&id], *lane)) == Some(*of));
             self.groups.get_mut(&id).unwrap().rates.ever = ever;
         }
     }
@@ -52,6 +74,7 @@ impl Model {
             let at_start = queue.all_limits(&queue.groups[&key.group]).iter().filter_map(|limits| limits.rate).collect();
             let rates = &mut queue.groups.get_mut(&key.group).unwrap().rates;
             (rates.at_start, rates.since_start, rates.paced) = (at_start, BTreeMap::new(), Vec::new());
+            rates.first_batch_at = None;
         }
         // The state may forget lanes and priorities whose messages are gone.
         for (id, queue) in &mut self.queues {
@@ -75,16 +98,35 @@ impl Model {
         opens_at(None).max(opens_at(Some(lane)))
     }
 
-    /// The generic cell rate algorithm over all deliveries since the start, with each time multiplied by 100 N.
     pub(super) fn rate_allows_at(&self, key: GroupKey, lane: Option<u64>) -> Millis {
+        self.next_times(key, lane).1
+    }
+
+    /// The generic cell rate algorithm over all deliveries since the start, with each time multiplied by 100 N. Gives the time of the next
+    /// delivery by that alone, and with what fetches have saved.
+    fn next_times(&self, key: GroupKey, lane: Option<u64>) -> (Millis, Millis) {
         let group = self.group(key).unwrap();
-        let Some(rate) = self.queues[&key.queue].limits(group, lane).rate else { return 0 };
+        let Some((rate, burst)) = pace(self.queues[&key.queue].limits(group, lane)) else { return (0, 0) };
         let (count, span) = (u64::from(rate.count), rate.span_ms);
-        let (ms, interval, tolerance) = (100 * count, 101 * span, span * count);
-        let first = if group.rates.at_start.contains(&rate) { self.started_at * ms + interval + tolerance } else { 0 };
-        let times = group.rates.since_start.get(&lane).filter(|(of, _)| *of == rate).map_or(&[][..], |(_, times)| times);
-        let due = times.iter().fold(first, |due, at| due.max(at * ms) + interval);
-        due.checked_sub(tolerance).map_or(0, |earliest| earliest / ms + 1)
+        let (ms, interval) = (100 * count, 101 * span);
+        let tolerance = span * count + u64::from(burst) * interval;
+        let mut due = if group.rates.at_start.contains(&rate) { self.started_at * ms + interval + tolerance } else { 0 };
+        let all = group.rates.since_start.get(&lane).filter(|(of, _)| *of == (rate, burst)).map_or(&[][..], |(_, all)| all);
+        let (mut saved, mut full_until) = (0, 0);
+        for (index, Counted { at, room, is_saved, .. }) in all.iter().copied().enumerate() {
+            if is_saved {
+                saved -= 1;
+            } else {
+                saved += (at * ms).saturating_sub(due.max(group.rates.first_batch_at.unwrap_or(at) * ms)) / interval;
+                due = due.max(at * ms) + interval;
+            }
+            saved = saved.min(room.into()).min(count - 1);
+            if (is_saved || saved > 0) && (all.len() - index) as u64 >= count + u64::from(burst) {
+                full_until = (at + span + 1).next_multiple_of(span.div_ceil(100));
+            }
+        }
+        let next_at = due.checked_sub(tolerance).map_or(0, |earliest| earliest / ms + 1);
+        (next_at, full_until.max(if saved > 0 { 0 } else { next_at }))
     }
 
     /// Whether lanes take turns by deliveries: the consumers have kept up with the group's rate since they used it up. If they fell
@@ -92,7 +134,7 @@ impl Model {
     pub(super) fn is_rate_scarce(&self, key: GroupKey, now: Millis) -> bool {
         let group = self.group(key).unwrap();
         let rate = self.queues[&key.queue].limits(group, None).rate;
-        let Some((rate, _)) = group.rates.since_start.get(&None).filter(|(of, _)| Some(*of) == rate) else { return false };
+        let Some(((rate, _), _)) = group.rates.since_start.get(&None).filter(|(of, _)| Some(of.0) == rate) else { return false };
         let unused_from = |paced: &Paced| paced.next_at + rate.span_ms.div_ceil(rate.count.into()) + rate.span_ms / 100;
         let paced = &group.rates.paced;
         let following = paced.iter().skip(1).map(|next| next.at).chain([now]).collect::<Vec<_>>();
@@ -104,36 +146,43 @@ impl Model {
         kept_up.any(|(paced, _)| paced.next_at > paced.at) && !paced.windows(2).any(lacks_consumers)
     }
 
-    /// Counts a delivery, whose lease is noted, of a message that came at `arrived`.
-    pub(super) fn count_delivery(&mut self, key: GroupKey, lane: u64, arrived: Millis, now: Millis) {
+    /// Counts a delivery, whose lease is noted, of a message that came at `arrived`. Its fetch can take `room` more.
+    pub(super) fn count_delivery(&mut self, key: GroupKey, lane: u64, arrived: Millis, now: Millis, room: u32) {
         let is_further = self.is_rate_scarce(key, now) && self.in_flight(key, Some(lane)) > 1;
-        self.check_promises(key, lane, now);
+        let rates = &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
+        rates.first_batch_at = rates.first_batch_at.or((room > 0).then_some(now));
+        let rate_before = rates.since_start.get(&None).map(|((rate, _), _)| *rate);
+        self.check_promises(key, lane, now, room);
         if self.queues[&key.queue].limits(self.group(key).unwrap(), None).rate.is_some() {
             let next_at = self.rate_allows_at(key, None);
             let rates = &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
-            // Another rate begins anew.
-            rates.paced.truncate(rates.since_start[&None].1.len() - 1);
+            if rate_before != Some(rates.since_start[&None].0.0) {
+                rates.paced.clear();
+            }
             rates.paced.push(Paced { at: now, arrived, is_further, next_at });
         }
     }
 
-    /// Holds a delivery, whose lease is noted, against what limits and pauses promise. This knows nothing of the algorithm above.
-    fn check_promises(&mut self, key: GroupKey, lane: u64, now: Millis) {
+    /// Holds a delivery, whose lease is noted, against what limits and pauses promise. A start forgets the batches before it, so
+    /// what they had saved does not count. Apart from that, this knows nothing of the algorithm above.
+    fn check_promises(&mut self, key: GroupKey, lane: u64, now: Millis, room: u32) {
         for lane in [None, Some(lane)] {
             let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
             let (limits, in_flight) = (queue.limits(group, lane), self.in_flight(key, lane));
             assert!(queue.paused_until(group, lane) <= now, "{key:?} delivers while lane {lane:?} is paused");
             assert!(limits.max_in_flight == 0 || in_flight <= limits.max_in_flight, "{key:?}, {lane:?}: {in_flight} exceed {limits:?}");
-            let Some(rate) = limits.rate else { continue };
+            let Some((rate, burst)) = pace(limits) else { continue };
+            let (is_saved, epoch) = (now < self.next_times(key, lane).0, self.epoch);
             let rates = &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
-            for (all, now) in [(&mut rates.since_start, now), (&mut rates.ever, now + self.set_back)] {
-                if all.get(&lane).is_none_or(|(of, _)| *of != rate) {
-                    all.insert(lane, (rate, Vec::new()));
+            for (all, at) in [(&mut rates.since_start, now), (&mut rates.ever, now + self.set_back)] {
+                if all.get(&lane).is_none_or(|(of, _)| *of != (rate, burst)) {
+                    all.insert(lane, ((rate, burst), Vec::new()));
                 }
-                all.get_mut(&lane).unwrap().1.push(now);
+                all.get_mut(&lane).unwrap().1.push(Counted { at, room, is_saved, epoch });
             }
-            let in_span = rates.ever[&lane].1.iter().filter(|at| now + self.set_back - **at <= rate.span_ms).count();
-            assert!(in_span <= rate.count as usize, "{key:?}, {lane:?}: {in_span} deliveries exceed {rate:?}");
+            let in_span = rates.ever[&lane].1.iter().filter(|counted| now + self.set_back - counted.at <= rate.span_ms);
+            let in_span = in_span.filter(|counted| !counted.is_saved || counted.epoch == epoch).count();
+            assert!(in_span <= (rate.count + burst) as usize, "{key:?}, {lane:?}: {in_span} deliveries exceed {limits:?}");
         }
     }
 }

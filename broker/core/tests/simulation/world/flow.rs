@@ -51,6 +51,10 @@ impl World {
         self.dice.one_in(3).then_some(Rate { count, span_ms })
     }
 
+    fn any_burst(&mut self) -> u32 {
+        if self.dice.one_in(3) { self.dice.within_u32(1, 6) } else { 0 }
+    }
+
     fn any_max_in_flight(&mut self) -> u64 {
         if self.dice.one_in(3) { self.dice.within(1, 4) * if self.large { 50 } else { 1 } } else { 0 }
     }
@@ -62,12 +66,17 @@ impl World {
         let (max_in_flight, lane_max_in_flight) = (2 * self.any_max_in_flight(), self.any_max_in_flight());
         // No lane reaches this limit. It makes the queue count its lanes, and an invariant compares the counts with the messages.
         let lane_max_messages = lane_max_in_flight * 1_000_000;
+        let options = QueueOptions { burst: self.any_burst(), lane_burst: self.any_burst(), ..options };
         QueueOptions { max_in_flight, rate: self.any_rate(), lane_max_in_flight, lane_rate: self.any_rate(), lane_max_messages, ..options }
     }
 
     fn any_own_limits(&mut self) -> OwnLimits {
         let (max_in_flight, rate) = (self.any_max_in_flight(), self.any_rate());
-        OwnLimits { max_in_flight: self.dice.one_in(2).then_some(max_in_flight), rate: self.dice.one_in(2).then_some(rate) }
+        OwnLimits {
+            max_in_flight: self.dice.one_in(2).then_some(max_in_flight),
+            rate: self.dice.one_in(2).then_some(rate),
+            burst: self.dice.one_in(3).then(|| self.any_burst()),
+        }
     }
 
     fn any_pause(&mut self) -> Pause {

@@ -243,6 +243,7 @@ impl Admin<'_> {
             | Body::Cancelled { .. }
             | Body::SettledThrough { .. }
             | Body::KeysForgotten { .. }
+            | Body::DelayedKeysForgotten { .. }
             | Body::Leased(_)
             | Body::TtlExtended { .. }
             | Body::WallClock { .. }

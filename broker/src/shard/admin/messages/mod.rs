@@ -3,3 +3,4 @@
 pub(super) mod failed_attempts;
 pub(super) mod interventions;
 pub(super) mod list;
+mod purge;

@@ -21,7 +21,7 @@ use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
 use crate::shard::admin::groups::filter::{check_filters_together, expression_of};
 use crate::shard::connections::reply::Handled;
-use crate::shard::format::check_flow_control;
+use crate::shard::format;
 use crate::shard::lookup::{check_name, queue_of, start_of};
 use crate::timestamp;
 
@@ -152,7 +152,7 @@ impl Admin<'_> {
 
     /// The change of the controls that a request makes.
     fn control_of(&self, controls: &Controls, request: &wire::Control, before: Own, after: Own) -> Result<Control, wire::Error> {
-        check_flow_control(self.parts(), self.state(), "a pause, or an option of a group or a lane")?;
+        format::check(self.parts(), self.state(), after.options.format(), "a pause, or an option of a group or a lane")?;
         Ok(match request.lane.as_deref() {
             Some(lane) => {
                 if before == Own::default() {

@@ -22,6 +22,13 @@ impl Admin<'_> {
         (wire::Control { lane: lane.or_else(|| request.lane.clone()), ..request.clone() }, note)
     }
 
+    /// The lane that the messages of a queue have, for a name as people write it.
+    pub(in crate::shard::admin) fn lane_of_messages(&self, queue: &Queue, name: &str) -> String {
+        let contract = self.parts().registry.get(&queue.name);
+        let lane = contract.and_then(|contract| contract.active()?.contract.lane_field(&queue.options.lane_by).ok()?.lane_named(name));
+        lane.unwrap_or_else(|| name.to_owned())
+    }
+
     /// `None`: the request needs no other lane and no note.
     fn stored_lane(&self, request: &wire::Control) -> Option<(String, String)> {
         let (name, queue) = (request.lane.as_deref()?, self.state().queue_named(&request.queue)?);

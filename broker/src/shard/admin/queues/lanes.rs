@@ -231,6 +231,7 @@ impl Admin<'_> {
         let own = exceptions.iter().fold(OwnLimits::default(), |own, (_, exception)| OwnLimits {
             max_in_flight: exception.limits.max_in_flight.or(own.max_in_flight),
             rate: exception.limits.rate.or(own.rate),
+            burst: exception.limits.burst.or(own.burst),
         });
         let limits = group.map_or_else(|| queue.usual_rules(), |group| queue.rules(group)).lane_limits(count.lane);
         wire::Lane {
@@ -238,7 +239,11 @@ impl Admin<'_> {
             waiting: count.waiting,
             in_flight: count.in_flight,
             oldest_age_ms: count.oldest_at.map(|at| self.clock().now().saturating_sub(at)),
-            options: Some(on_wire(OwnLimits { max_in_flight: Some(limits.max_in_flight), rate: Some(limits.rate) })),
+            options: Some(on_wire(OwnLimits {
+                max_in_flight: Some(limits.max_in_flight),
+                rate: Some(limits.rate),
+                burst: Some(limits.burst),
+            })),
             own_options: given(&on_wire(own)).into_iter().map(|(option, _)| option.name.to_owned()).collect(),
             pauses: exceptions.iter().filter_map(|(of, exception)| self.pause_on_wire(of, exception.pause)).collect(),
         }

@@ -1,4 +1,4 @@
-//! The own options of a group or a lane between the wire and the core. A lane has the two limits of [`GroupOptions::limits`] only.
+//! The own options of a group or a lane between the wire and the core. A lane has the limits of [`GroupOptions::limits`] only.
 //!
 //! It knows no state. The table in `qwerq_proto::queue_option` says which scope takes which option.
 
@@ -18,6 +18,8 @@ pub(in crate::shard::admin) fn on_wire(options: GroupOptions) -> wire::QueueOpti
         rate: limits.rate.map(rate_on_wire),
         lane_max_in_flight: lane_limits.max_in_flight,
         lane_rate: lane_limits.rate.map(rate_on_wire),
+        burst: limits.burst,
+        lane_burst: lane_limits.burst,
         max_deliveries,
         retry_backoff_first_ms: retry_backoff_ms.map(|(first, _)| first),
         retry_backoff_max_ms: retry_backoff_ms.map(|(_, max)| max),
@@ -50,13 +52,13 @@ pub(in crate::shard::admin) fn changed(
     if options.visibility_timeout_ms == Some(0) || options.max_deliveries == Some(0) {
         return Err(ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1"));
     }
-    let limits = |max_in_flight, rate: &Option<String>| -> Result<OwnLimits, wire::Error> {
-        Ok(OwnLimits { max_in_flight, rate: rate.as_deref().map(read_rate).transpose()? })
+    let limits = |max_in_flight, rate: &Option<String>, burst| -> Result<OwnLimits, wire::Error> {
+        Ok(OwnLimits { max_in_flight, rate: rate.as_deref().map(read_rate).transpose()?, burst })
     };
     let (first, max) = (options.retry_backoff_first_ms, options.retry_backoff_max_ms);
     Ok(GroupOptions {
-        limits: limits(options.max_in_flight, &options.rate)?,
-        lane_limits: limits(options.lane_max_in_flight, &options.lane_rate)?,
+        limits: limits(options.max_in_flight, &options.rate, options.burst)?,
+        lane_limits: limits(options.lane_max_in_flight, &options.lane_rate, options.lane_burst)?,
         max_deliveries: options.max_deliveries,
         retry_backoff_ms: first.or(max).map(|_| (first.unwrap_or(queue_backoff_ms.0), max.unwrap_or(queue_backoff_ms.1))),
         visibility_timeout_ms: options.visibility_timeout_ms,

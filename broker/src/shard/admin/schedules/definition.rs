@@ -5,7 +5,7 @@
 use std::ops::RangeInclusive;
 
 use qwerq_core::Millis;
-use qwerq_core::schedule::{Definition, Missed, Times, Timing};
+use qwerq_core::schedule::{Definition, Jitter, Missed, Times, Timing};
 use qwerq_proto::{ErrorCode, duration, excerpt, wire};
 
 use crate::shard::publish::scheduled::{item_of, template_of};
@@ -16,6 +16,9 @@ use crate::shard::admin::access::audit::value;
 
 /// A second to ten years.
 const INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_650 * 24 * 60 * 60 * 1_000;
+
+/// The times of a cron expression among which its shortest interval is looked for.
+const TIMES_COMPARED: usize = 100;
 
 /// The definition that a request gives a schedule at the time `wall`. What the request leaves out is as in `known`, or has its default.
 pub(in crate::shard::admin) fn definition_of(
@@ -34,11 +37,31 @@ pub(in crate::shard::admin) fn definition_of(
         Some(other) => return Err(invalid("missed", format!("`{}` is no rule for missed times; use last or all", excerpt(other)))),
     };
     let message = template_of(message_of(set, known))?;
-    let definition = Definition { timing, zone: zone.iana_name().unwrap_or("UTC").to_owned(), missed, message };
+    let known_jitter = known.map(|known| known.jitter).unwrap_or_default();
+    let jitter = set.jitter_ms.filter(|ms| *ms != known_jitter.max_ms).map_or(known_jitter, |ms| Jitter::new(ms, &set.queue, &set.name));
+    let definition = Definition { timing, zone: zone.iana_name().unwrap_or("UTC").to_owned(), missed, jitter, message };
     match Calendar::of(&definition, wall).map_err(|why| invalid("cron", why))?.next(wall, 0) {
-        Some(_) => Ok(definition),
+        Some(_) => check_jitter(&definition).map(|()| definition),
         None => Err(invalid("cron", format!("the time `{}` never comes; check its day and its month", written(&definition.timing)))),
     }
+}
+
+/// A run must come before the next time. The answer depends neither on the zone nor on today's date.
+fn check_jitter(definition: &Definition) -> Result<(), wire::Error> {
+    if definition.jitter.max_ms == 0 {
+        return Ok(());
+    }
+    let calendar = Calendar::of(&Definition { zone: "UTC".to_owned(), ..definition.clone() }, 0).map_err(|why| invalid("cron", why))?;
+    let times: Vec<_> = std::iter::successors(calendar.next(0, 0), |time| calendar.next(*time, 0)).take(TIMES_COMPARED).collect();
+    let shortest = times.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap_or(*INTERVALS_MS.end());
+    if definition.jitter.max_ms <= shortest {
+        return Ok(());
+    }
+    let [jitter, shortest] = [definition.jitter.max_ms, shortest].map(duration::format_ms);
+    Err(invalid(
+        "jitter_ms",
+        format!("the jitter is {jitter}, but two times are only {shortest} apart; use a jitter of at most {shortest}"),
+    ))
 }
 
 fn timing_of(set: &wire::ScheduleSet) -> Result<Option<Timing>, wire::Error> {
@@ -92,6 +115,11 @@ pub(in crate::shard::admin) fn audited(before: Option<&Definition>, after: Optio
     compare("times", |a, b| written(&a.timing).eq_ignore_ascii_case(&written(&b.timing)), |it| written(&it.timing));
     compare("tz", |a, b| a.zone == b.zone, |it| it.zone.clone());
     compare("missed", |a, b| a.missed == b.missed, |it| it.missed.word().to_owned());
+    compare(
+        "jitter",
+        |a, b| a.jitter == b.jitter,
+        |it| if it.jitter.max_ms == 0 { String::new() } else { duration::format_ms(it.jitter.max_ms) },
+    );
     compare("payload", |a, b| a.message.payload == b.message.payload, |it| format!("{} bytes", it.message.payload.len()));
     compare("headers", |a, b| sorted_headers(a) == sorted_headers(b), |it| unless(it.message.headers.len(), 0));
     compare("ordering_key", |a, b| a.message.ordering_key == b.message.ordering_key, |it| it.message.ordering_key.clone());

@@ -66,7 +66,8 @@ impl Admin<'_> {
         let times = calendar.as_ref().ok().filter(|_| !schedule.is_paused);
         let next = |after: &Millis| times?.next(*after, 0);
         let update = || format!("`qwer-q schedule update {} -q {queue}`", key.1);
-        let waiting = times.map_or(0, |times| times.count(progress.through, wall));
+        let (jitter, due_through) = (definition.jitter, definition.jitter.due_through(wall));
+        let waiting = times.map_or(0, |times| times.count(progress.through, due_through));
         let (cause, cause_text) = match (&calendar, self.agenda().waiting(key).filter(|_| waiting > 0)) {
             (Err(why), _) => ("unknown-times", format!("{why}; give the schedule other times with {}", update())),
             _ if schedule.is_clock_set_back(wall) => {
@@ -99,9 +100,13 @@ impl Admin<'_> {
             every_ms,
             tz: definition.zone.clone(),
             missed: definition.missed.word().to_owned(),
+            jitter_ms: jitter.max_ms,
             message: None,
             paused: schedule.is_paused,
-            next: std::iter::successors(next(&progress.through.max(wall)), next).take(next_times).map(time).collect(),
+            next: std::iter::successors(next(&progress.through.max(due_through)), next)
+                .take(next_times)
+                .map(|at| time(jitter.due_at(at)))
+                .collect(),
             last_run: progress.last_run.map(|run| wire::ScheduleRun {
                 scheduled_for: Some(time(run.time)),
                 published_at: Some(time(run.at)),

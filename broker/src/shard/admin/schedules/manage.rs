@@ -9,7 +9,7 @@ use qwerq_proto::{ErrorCode, excerpt, size, wire};
 use crate::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use crate::session::Action;
 use crate::shard::Fault;
-use crate::shard::format::check_flow_control;
+use crate::shard::format;
 use crate::shard::lookup::{check_name, queue_of};
 use crate::shard::publish::scheduled::check_message;
 use crate::shard::schedules::calendar::Calendar;
@@ -68,7 +68,12 @@ impl Admin<'_> {
         }
         let definition = definition_of(set, None, self.clock().wall())?;
         if self.schedule_of(&set.queue, &set.name).is_err() {
-            check_flow_control(self.parts(), self.state(), "a schedule")?;
+            format::check(
+                self.parts(),
+                self.state(),
+                definition.jitter.format(),
+                if definition.jitter.max_ms == 0 { "a schedule" } else { "a jitter" },
+            )?;
             self.check_room_for_schedule(&definition, None)?;
         }
         Ok(definition)
@@ -79,6 +84,7 @@ impl Admin<'_> {
         let (key, known) = self.schedule_of(&set.queue, &set.name)?;
         let (wall, before) = (self.clock().wall(), &*known.definition);
         let definition = definition_of(set, Some(before), wall)?;
+        format::check(self.parts(), self.state(), definition.jitter.format(), "a jitter")?;
         self.check_room_for_schedule(&definition, Some(before))?;
         check_message(self.parts(), self.state(), queue_of(self.state(), &set.queue)?, &definition.message)?;
         if definition != *before || known.is_clock_set_back(wall) {

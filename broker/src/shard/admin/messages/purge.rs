@@ -1,0 +1,197 @@
+//! MESSAGES_PURGE: removes the messages of one lane, or those that match a filter. Each request is one bounded step, and its client keeps
+//! the cursor.
+//!
+//! The delayed messages come first. One that falls due before it is read gets a position, and is found there.
+
+use prost::Message as _;
+use qwerq_core::entry::{Cancelled, MESSAGES_PER_ENTRY_MAX};
+use qwerq_core::options::Mode;
+use qwerq_core::stored::{Fields, key_hash};
+use qwerq_core::{Body, DelayedKey, Format, MessageId, Queue, QueueId, Seq, Space};
+use qwerq_proto::{ErrorCode, secret, wire};
+
+use crate::session::Action;
+use crate::shard::admin::Admin;
+use crate::shard::admin::access::audit::value;
+use crate::shard::connections::reply::Handled;
+use crate::shard::filters::search::Search;
+use crate::shard::lookup::queue_of;
+use crate::shard::{Fault, format};
+
+/// Messages that one step looks at. The lane of a message is in memory.
+const LOOKED_AT_MAX: usize = 100_000;
+
+/// Messages that one step reads and removes, and their bytes.
+const READ_MAX: usize = MESSAGES_PER_ENTRY_MAX;
+const READ_BYTES_MAX: usize = 8 << 20;
+
+/// A step that is under way.
+struct PurgeStep {
+    queue: QueueId,
+    lane: Option<u64>,
+    search: Option<Search>,
+    cursor: wire::PurgeCursor,
+    looked_at: usize,
+    read: usize,
+    read_bytes: usize,
+    delayed: Vec<(DelayedKey, Option<MessageId>)>,
+    seqs: Vec<Seq>,
+}
+
+impl PurgeStep {
+    fn is_enough(&self) -> bool {
+        self.looked_at >= LOOKED_AT_MAX
+            || self.read >= READ_MAX
+            || self.read_bytes >= READ_BYTES_MAX
+            || self.search.as_ref().is_some_and(Search::is_enough)
+    }
+
+    /// Counts a message as looked at, and says whether it is in the lane.
+    fn is_in_lane(&mut self, lane: u64) -> bool {
+        self.looked_at += 1;
+        let is_in_lane = self.lane.is_none_or(|wanted| wanted == lane);
+        self.read += usize::from(is_in_lane);
+        is_in_lane
+    }
+
+    fn matches(&mut self, stored: &[u8]) -> bool {
+        self.read_bytes += stored.len();
+        self.search.as_mut().is_none_or(|search| search.takes(stored, true))
+    }
+}
+
+fn check(queue: &Queue, request: &wire::MessagesPurge) -> Result<(), wire::Error> {
+    let name = &queue.name;
+    if let Some(source) = queue.source_name() {
+        let text = format!("`{name}` holds dead letters; select some with `qwer-q dlq purge {source}`");
+        return Err(ErrorCode::ReservedQueue.with(text).detail("queue", name));
+    }
+    match (&request.lane, request.filter.is_empty()) {
+        (None, true) => Err(ErrorCode::InvalidArgument.with("give a lane or a filter; QUEUE_PURGE removes all messages")),
+        (Some(_), _) if queue.options.mode == Mode::Stream => {
+            Err(ErrorCode::WrongMode.with(format!("`{name}` is a stream, which has no lanes; select its messages with a filter")))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Admin<'_> {
+    pub(in crate::shard) fn messages_purge(&mut self, request: &wire::MessagesPurge) -> Handled<wire::MessagesPurged> {
+        // The purge takes all that was sent before it.
+        self.commit()?;
+        let mut step = self.begin_purge(request)?;
+        self.choose_delayed(&mut step)?;
+        self.choose_queued(&mut step)?;
+        let queue = self.purged_queue(&step);
+        let left = match step.cursor.until_seq {
+            Some(until) => until.saturating_sub(step.cursor.from_seq),
+            None => queue.stored_messages().max(1),
+        };
+        let messages = (step.delayed.len() + step.seqs.len()) as u64;
+        let searched = step.search.take().map(|search| self.end_search(search, left));
+        let next = (left > 0).then_some(step.cursor);
+        if messages > 0 && !request.dry_run {
+            self.remove_chosen(step, request)?;
+        }
+        Ok(wire::MessagesPurged { messages, next, searched })
+    }
+
+    fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<PurgeStep, wire::Error> {
+        let queue = queue_of(self.state(), &request.queue)?;
+        check(queue, request)?;
+        let cursor = request.cursor.unwrap_or_else(|| wire::PurgeCursor {
+            began_ms: self.clock().wall(),
+            end_seq: queue.next_seq(),
+            end_delayed: queue.next_delayed(),
+            ..wire::PurgeCursor::default()
+        });
+        Ok(PurgeStep {
+            queue: queue.id,
+            lane: request.lane.as_deref().map(|name| key_hash(&self.lane_of_messages(queue, name))),
+            search: (!request.filter.is_empty()).then(|| self.begin_search(&queue.name, &request.filter)).transpose()?,
+            cursor,
+            looked_at: 0,
+            read: 0,
+            read_bytes: 0,
+            delayed: Vec::new(),
+            seqs: Vec::new(),
+        })
+    }
+
+    fn purged_queue(&self, step: &PurgeStep) -> &Queue {
+        self.state().queue(step.queue).expect("this step has found it")
+    }
+
+    fn choose_delayed(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
+        while step.cursor.until_seq.is_none() && !step.is_enough() {
+            let queue = self.purged_queue(step);
+            let after = Some(DelayedKey { due: step.cursor.after_due, number: step.cursor.after_number }).filter(|key| key.due > 0);
+            let Some((key, message)) = queue.delayed().behind(after).next() else {
+                step.cursor.until_seq = Some(queue.next_seq());
+                break;
+            };
+            (step.cursor.after_due, step.cursor.after_number) = (key.due, key.number);
+            if !step.is_in_lane(message.properties.lane) || key.number >= step.cursor.end_delayed {
+                continue;
+            }
+            let at = (step.queue, Space::Delayed);
+            match self.read_message(at, key.number, |stored| (step.matches(stored), Fields::of(stored).id().map(MessageId)))? {
+                Some((true, id)) => step.delayed.push((key, id)),
+                // A damaged message has a lane, and matches no filter.
+                None if step.search.is_none() => step.delayed.push((key, None)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn choose_queued(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
+        let Some(until) = step.cursor.until_seq else { return Ok(()) };
+        while !step.is_enough() {
+            let messages = self.purged_queue(step).messages();
+            let Some(seq) = messages.next_at(step.cursor.from_seq).filter(|seq| *seq < until) else {
+                step.cursor.from_seq = until;
+                break;
+            };
+            step.cursor.from_seq = seq + 1;
+            if !step.is_in_lane(messages.get(seq).expect("a stored message has facts").properties.lane) {
+                continue;
+            }
+            let (was_queued, began_ms) = (seq < step.cursor.end_seq, step.cursor.began_ms);
+            let is_chosen = was_queued && step.search.is_none()
+                || self.read_message((step.queue, Space::Live), seq, |stored| {
+                    (was_queued || wire::Delivered::decode(stored).is_ok_and(|it| it.published_at_ms < began_ms)) && step.matches(stored)
+                })? == Some(true);
+            step.seqs.extend(is_chosen.then_some(seq));
+        }
+        Ok(())
+    }
+
+    /// Removes the messages. Their idempotency keys go too, so that clients can publish them again.
+    fn remove_chosen(&mut self, step: PurgeStep, request: &wire::MessagesPurge) -> Handled<()> {
+        let remembers_keys = self.purged_queue(&step).remembers_keys();
+        let PurgeStep { queue, delayed, seqs, .. } = step;
+        if !delayed.is_empty() {
+            let format = if remembers_keys { Format::V0_1_1 } else { Format::FLOW_CONTROL };
+            format::check(self.parts(), self.state(), format, "a purge of some delayed messages")?;
+        }
+        let mut values = vec![value("messages", delayed.len() + seqs.len(), "")];
+        values.extend(request.lane.as_deref().map(|lane| value("lane", "", secret::hidden(lane))));
+        values.extend((!request.filter.is_empty()).then(|| value("where", "", secret::hidden(&request.filter))));
+        if remembers_keys && !delayed.is_empty() {
+            self.push(Body::DelayedKeysForgotten { queue, ids: delayed.iter().filter_map(|(_, id)| *id).collect() });
+        }
+        for (key, _) in delayed {
+            self.push(Body::Cancelled { queue, which: Cancelled::At(key) });
+        }
+        if remembers_keys && !seqs.is_empty() {
+            self.push(Body::KeysForgotten { queue, seqs: seqs.clone() });
+        }
+        if !seqs.is_empty() {
+            self.push(Body::Removed { queue, seqs });
+        }
+        let action = Action::MessagesPurge.name().to_owned();
+        self.push_record(wire::AuditRecord { action, queue: request.queue.clone(), values, ..wire::AuditRecord::default() });
+        Ok(self.commit()?)
+    }
+}
