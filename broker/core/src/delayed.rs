@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::extension;
+use crate::find::{self, FindHashes};
 use crate::ids::Millis;
 use crate::properties::{Priority, Properties};
 
@@ -43,8 +44,8 @@ impl DelayedMessage {
         if self.properties == Properties::PLAIN && delay_key.is_empty() {
             return;
         }
-        let Properties { key, expires_at, lane, priority } = self.properties;
-        let numbers = [key, expires_at, lane];
+        let Properties { key, expires_at, lane, priority, find } = self.properties;
+        let numbers = [key, expires_at, lane, find.number()];
         out.push(numbers.iter().fold(priority.number(), |marks, number| marks << 1 | u8::from(*number != 0)));
         numbers.iter().filter(|number| **number != 0).for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
         out.extend_from_slice(delay_key.as_bytes());
@@ -56,9 +57,10 @@ impl DelayedMessage {
         let mut from = Decoder::new(bytes);
         let size = from.u32("size").expect(PACKED);
         let Ok(marks) = from.byte() else { return (DelayedMessage { size, properties: Properties::PLAIN }, "") };
-        let [key, expires_at, lane] =
-            [4, 2, 1].map(|bit| if marks & bit == 0 { 0 } else { u64::from_le_bytes(from.array().expect(PACKED)) });
-        let properties = Properties { key, expires_at, lane, priority: Priority::new(u32::from(marks >> 3)).expect(PACKED) };
+        let [key, expires_at, lane, find] =
+            [8, 4, 2, 1].map(|bit| if marks & bit == 0 { 0 } else { u64::from_le_bytes(from.array().expect(PACKED)) });
+        let priority = Priority::new(u32::from(marks >> 4)).expect(PACKED);
+        let properties = Properties { key, expires_at, lane, priority, find: FindHashes::from_number(find) };
         (DelayedMessage { size, properties }, std::str::from_utf8(from.rest()).expect(PACKED))
     }
 }
@@ -171,21 +173,26 @@ impl Delayed {
         Some(message)
     }
 
-    /// Appends the value of a message's row, and returns whether the message is there. Only lane, priority and delay key need format 4.
+    /// Appends the value of a message's row, and returns whether the message is there. Lane, priority and delay key need format 4.
     pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) -> bool {
         let Some((DelayedMessage { size, properties }, delay_key)) = self.messages.get(key).map(DelayedMessage::unpack) else {
             return false;
         };
-        let Properties { key, expires_at, lane, priority } = properties;
+        let Properties { key, expires_at, lane, priority, find } = properties;
+        let has_extensions = find.are_some();
         put_varint(out, u64::from(size));
         out.extend_from_slice(&key.to_le_bytes());
         put_varint(out, expires_at);
-        if properties.has_lane_or_priority() || !delay_key.is_empty() {
+        if properties.has_lane_or_priority() || !delay_key.is_empty() || has_extensions {
             out.extend_from_slice(&lane.to_le_bytes());
             out.push(priority.number());
         }
-        if !delay_key.is_empty() {
+        if !delay_key.is_empty() || has_extensions {
             put_bytes(out, delay_key.as_bytes());
+        }
+        if has_extensions {
+            find.put_extension(out);
+            out.push(extension::MARK);
         }
         true
     }
@@ -198,7 +205,13 @@ impl Delayed {
         }
         let delay_key = if from.is_empty() { "" } else { from.text()? };
         if !from.is_empty() {
-            extension::read_all(from, |_tag, _from| Ok(false))?;
+            extension::read_all(from, |tag, from| {
+                match tag {
+                    find::EXTENSION => properties.find = FindHashes::decode(from)?,
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
         }
         self.insert(key, DelayedMessage { size, properties }, delay_key);
         Ok(())

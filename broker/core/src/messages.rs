@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::codec::{DecodeError, Decoder};
+use crate::find::{Candidates, Probe};
 use crate::ids::{Millis, Seq};
 use crate::properties::Properties;
 
@@ -148,6 +149,25 @@ impl Messages {
             let expiries = chunk.live_expiries().filter(move |(_, expiry)| *expiry > after && *expiry <= now);
             expiries.map(move |(at, _)| chunk.number * CHUNK + at).filter(move |seq| *seq >= from)
         })
+    }
+
+    /// Scans the newest chunk that has a part of `seqs`. `None`: there is none, or all its messages were admitted before `since`.
+    #[must_use]
+    pub fn candidates(&self, seqs: Range<Seq>, since: Millis, probe: &Probe) -> Option<Candidates> {
+        let below = self.chunks.partition_point(|chunk| chunk.number * CHUNK < seqs.end);
+        let chunk = self.chunks.get(below.checked_sub(1)?)?;
+        let from = chunk.number * CHUNK;
+        if seqs.is_empty() || from + CHUNK <= seqs.start || chunk.last_time() < since {
+            return None;
+        }
+        let mut found = chunk.candidates(probe);
+        found.retain(|seq| seqs.contains(seq));
+        Some(Candidates { from, seqs: found })
+    }
+
+    /// Whether a stored message has hashes for `find`. It looks at all chunks.
+    pub(crate) fn has_find_hashes(&self) -> bool {
+        self.chunks.iter().any(Chunk::has_find_hashes)
     }
 
     /// The lane of each stored message in `seqs` that has one.
@@ -417,7 +437,8 @@ mod tests {
         let mut messages = Messages::default();
         for seq in range {
             let priority = Priority::new(u32::try_from(seq / 7 % 10).unwrap()).unwrap();
-            let properties = Properties { key: seq % 5, expires_at: seq % 3 * (9_000 + seq), lane: seq / 3 % 4, priority };
+            let properties =
+                Properties { key: seq % 5, expires_at: seq % 3 * (9_000 + seq), lane: seq / 3 % 4, priority, ..Properties::PLAIN };
             messages.push(seq, Facts { size: u32::try_from(seq % 300).unwrap(), properties, at: 1_000 + seq / 10 });
         }
         messages
@@ -468,7 +489,11 @@ mod tests {
 
     #[test]
     fn a_message_that_waits_keeps_no_memory_of_its_neighbours() {
-        let facts = Facts { size: 1, properties: Properties { key: 1, expires_at: 2, lane: 3, priority: Priority::MAX }, at: 0 };
+        let facts = Facts {
+            size: 1,
+            properties: Properties { key: 1, expires_at: 2, lane: 3, priority: Priority::MAX, ..Properties::PLAIN },
+            at: 0,
+        };
         // Its neighbours leave before the chunk is full, or afterwards.
         for lag in [0, 5_000] {
             let mut messages = Messages::default();

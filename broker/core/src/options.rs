@@ -291,6 +291,8 @@ pub struct QueueOptions {
     pub keep_finished_ms: u64,
     /// Stored bytes of all records. 0: no limit.
     pub keep_finished_bytes: u64,
+    /// The path of the contract's field by which a message is found. Empty: it is found by its ordering key.
+    pub find_by: String,
     /// No client of the protocol sees them.
     pub labels: Labels,
     /// The random key with which the shard signs [receipts](crate::dispatch::Receipt). No client sees it. `None`: there were none yet.
@@ -338,6 +340,7 @@ impl Default for QueueOptions {
             on_unmatched: OnUnmatched::Drop,
             keep_finished_ms: 0,
             keep_finished_bytes: KEEP_FINISHED_BYTES,
+            find_by: String::new(),
             labels: Labels::new(),
             receipt_key: None,
         }
@@ -370,6 +373,9 @@ impl QueueOptions {
             put_bytes(out, self.dead_letter_queue.as_bytes());
             out.extend(self.receipt_key.iter().flatten());
             self.labels.iter().flat_map(|(name, value)| [name, value]).for_each(|text| put_bytes(out, text.as_bytes()));
+        }
+        if self.format() >= Format::V0_1_1 {
+            put_bytes(out, self.find_by.as_bytes());
         }
     }
 
@@ -413,6 +419,8 @@ impl QueueOptions {
         let keep_bytes = Field::since(Format::V0_1_1, self.keep_finished_bytes).unless(KEEP_FINISHED_BYTES);
         let later = later.chain([Field::since(Format::V0_1_1, self.keep_finished_ms), keep_bytes]);
         let later = later.chain([self.burst, self.lane_burst].map(|burst| Field::since(Format::V0_1_1, burst.into())));
+        // The text of `find_by` stands last.
+        let later = later.chain([Field::since(Format::V0_1_1, u64::from(!self.find_by.is_empty()))]);
         first.into_iter().map(Field::first).chain(flow.map(of_flow)).chain(later).chain([of_flow(self.lane_by.len() as u64)]).collect()
     }
 
@@ -472,17 +480,22 @@ impl QueueOptions {
             return Ok(QueueOptions { lane_by: from.text()?.to_owned(), ..second });
         }
         let (_names_a_queue, has_key, labels) = (from.varint()?, from.varint()? != 0, from.count("labels")?);
-        Ok(QueueOptions {
+        let third = QueueOptions {
             on_unmatched: if format < Format::V0_1_1 { OnUnmatched::Drop } else { OnUnmatched::from_number(from.varint()?)? },
             keep_finished_ms: if format < Format::V0_1_1 { 0 } else { from.varint()? },
             keep_finished_bytes: if format < Format::V0_1_1 { KEEP_FINISHED_BYTES } else { from.varint()? },
             burst: if format < Format::V0_1_1 { 0 } else { from.u32("burst")? },
             lane_burst: if format < Format::V0_1_1 { 0 } else { from.u32("lane_burst")? },
+            ..second
+        };
+        let _has_find_by = if format < Format::V0_1_1 { 0 } else { from.varint()? };
+        Ok(QueueOptions {
             lane_by: from.text()?.to_owned(),
             dead_letter_queue: from.text()?.to_owned(),
             receipt_key: has_key.then(|| from.array()).transpose()?,
             labels: (0..labels).map(|_| Ok((from.text()?.to_owned(), from.text()?.to_owned()))).collect::<Result<_, DecodeError>>()?,
-            ..second
+            find_by: if format < Format::V0_1_1 { String::new() } else { from.text()?.to_owned() },
+            ..third
         })
     }
 }

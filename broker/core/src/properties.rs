@@ -4,6 +4,7 @@
 //! (`messages.rs`), delayed messages (`delayed.rs`) and dead letters all handle it.
 
 use crate::codec::{DecodeError, Decoder};
+use crate::find::FindHashes;
 use crate::ids::Millis;
 
 /// How urgent a message is, from 0 to 9. A higher priority goes first.
@@ -47,18 +48,20 @@ pub struct Properties {
     pub lane: u64,
     /// How urgent it is.
     pub priority: Priority,
+    /// By what a scan finds it.
+    pub find: FindHashes,
 }
 
 impl Properties {
     /// The properties of a message that is published without options.
-    pub const PLAIN: Properties = Properties { key: 0, expires_at: 0, lane: 0, priority: Priority::DEFAULT };
+    pub const PLAIN: Properties = Properties { key: 0, expires_at: 0, lane: 0, priority: Priority::DEFAULT, find: FindHashes::NONE };
 
     /// The properties of the dead letter that this message becomes. A dead letter does not expire. Its queue ignores lanes and
     /// priorities, so only its stored form keeps them, and a redrive reads them there.
     #[must_use]
     pub fn of_dead_letter(self) -> Properties {
-        let Properties { key, expires_at: _, lane: _, priority: _ } = self;
-        Properties { key, ..Properties::PLAIN }
+        let Properties { key, expires_at: _, lane: _, priority: _, find } = self;
+        Properties { key, find, ..Properties::PLAIN }
     }
 
     /// Whether it has a lane or a priority.

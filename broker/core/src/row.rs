@@ -301,11 +301,17 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
         QueueRow::Chunk => {
             let mut messages = Messages::default();
             messages.decode_chunk(0, from)?;
-            first_if(messages.plain_from() == 0)
+            if messages.has_find_hashes() { Format::V0_1_1 } else { first_if(messages.plain_from() == 0) }
         }
         QueueRow::Delayed => {
             let (version, _size, _key, _expiry) = (from.byte()?, from.varint()?, from.array::<8>()?, from.varint()?);
-            first_if(version == VERSION && from.is_empty())
+            if from.is_empty() {
+                return Ok(first_if(version == VERSION));
+            }
+            let (_lane, _priority) = (from.array::<8>()?, from.byte()?);
+            let _delay_key = if from.is_empty() { "" } else { from.text()? };
+            // What follows are extensions.
+            if from.is_empty() { Format::FLOW_CONTROL } else { Format::V0_1_1 }
         }
         QueueRow::SchemaVersion => SchemaRecord::decode(from)?.format(),
         QueueRow::Group => format::format(from, "group version")?,

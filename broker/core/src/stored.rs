@@ -94,6 +94,15 @@ pub fn header(out: &mut Vec<u8>, name: &str, value: &str) {
     }
 }
 
+/// The field that has the value of `find_by` in a record without its payload. `qwerq.v1.Delivered` does not use this number.
+const FIND_VALUE: u64 = 2_046;
+
+/// Appends the value by which a record is found, because it leaves out the payload that has it.
+pub fn find_value(out: &mut Vec<u8>, value: &str) {
+    varint(out, FIND_VALUE << 3 | 2);
+    crate::codec::put_bytes(out, value.as_bytes());
+}
+
 fn header_field_len(text: &str) -> usize {
     if text.is_empty() { 0 } else { 1 + varint_len(text.len() as u64) + text.len() }
 }
@@ -168,6 +177,29 @@ impl<'a> Fields<'a> {
         let mut is_accepted = false;
         let payload = self.all().inspect(|(number, _)| is_accepted |= *number == 8).find(|(number, _)| *number == 15);
         (payload.map_or(&[], |(_, bytes)| bytes), is_accepted)
+    }
+
+    /// The version of the contract that has accepted its payload; 0: none.
+    #[must_use]
+    pub fn schema_version(self) -> u32 {
+        u32::try_from(self.varint(8)).unwrap_or(0)
+    }
+
+    /// When the broker accepted it, by the wall clock.
+    #[must_use]
+    pub fn published_at(self) -> Millis {
+        self.varint(7)
+    }
+
+    /// What [`find_value`] has appended; empty: nothing.
+    #[must_use]
+    pub fn find_value(self) -> &'a str {
+        std::str::from_utf8(self.field(FIND_VALUE)).unwrap_or_default()
+    }
+
+    /// A varint field with a tag of one byte; 0 without it.
+    fn varint(self, wanted: u64) -> u64 {
+        self.whole().find(|(number, ..)| *number == wanted).and_then(|(_, _, whole)| read_varint(&mut &whole[1..])).unwrap_or(0)
     }
 
     /// The value of a header, by its exact name.

@@ -220,7 +220,7 @@ fn facts_of(stored: &[u8]) -> Facts {
     let priority = message.priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT);
     Facts {
         size,
-        properties: Properties { key: key_hash(&message.ordering_key), expires_at: 0, lane: key_hash(&message.lane), priority },
+        properties: Properties { key: key_hash(&message.ordering_key), lane: key_hash(&message.lane), priority, ..Properties::PLAIN },
         at,
     }
 }

@@ -7,6 +7,7 @@ use super::finished::Endings;
 use super::moved::Origin;
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::extension;
+use crate::find::{self, FindHashes};
 use crate::ids::{MessageId, Millis, QueueId};
 use crate::properties::{Priority, Properties};
 use crate::retries::RetryKey;
@@ -125,7 +126,8 @@ impl ItemWriter {
     pub fn item_with_delay_key(&mut self, out: &mut Vec<u8>, head: ItemHead, delay_key: &str, store: impl FnOnce(&mut Vec<u8>)) {
         let delay_key: Option<Box<str>> = (!delay_key.is_empty()).then(|| delay_key.into());
         let ItemHead { size, properties, due, dedup } = head;
-        let Properties { key, expires_at, lane, priority } = properties;
+        let Properties { key, expires_at, lane, priority, find } = properties;
+        let has_extensions = find.are_some();
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(key != 0, ITEM_HAS_KEY)
@@ -134,7 +136,8 @@ impl ItemWriter {
                 | flag(expires_at != 0, ITEM_HAS_EXPIRY)
                 | flag(lane != 0, ITEM_HAS_LANE)
                 | flag(priority != Priority::DEFAULT, ITEM_HAS_PRIORITY)
-                | flag(delay_key.is_some(), ITEM_HAS_DELAY_KEY),
+                | flag(delay_key.is_some(), ITEM_HAS_DELAY_KEY)
+                | flag(has_extensions, ITEM_HAS_EXTENSIONS),
         );
         put_varint(out, u64::from(size));
         if key != 0 {
@@ -158,6 +161,10 @@ impl ItemWriter {
         }
         if let Some(text) = &delay_key {
             put_bytes(out, text.as_bytes());
+        }
+        if has_extensions {
+            find.put_extension(out);
+            out.push(extension::MARK);
         }
         // The stored form's length is known only once it is written, so its four bytes are filled in afterwards.
         let length_at = out.len();
@@ -205,15 +212,22 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let priority = if has(ITEM_HAS_PRIORITY) { Priority::decode(from)? } else { Priority::DEFAULT };
         let dedup = if has(ITEM_HAS_DEDUP) { Some(ItemKey::new(from.text()?, MessageId(from.array()?))) } else { None };
         let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
+        let mut find = FindHashes::NONE;
         if has(ITEM_HAS_EXTENSIONS) {
-            extension::read_all(from, |_tag, _from| Ok(false))?;
+            extension::read_all(from, |tag, from| {
+                match tag {
+                    find::EXTENSION => find = FindHashes::decode(from)?,
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
         }
         let length = u32::from_le_bytes(from.array()?);
         let start = u32::try_from(from.at()).map_err(|_| DecodeError::Truncated)?;
         from.take(length as usize)?;
         items.push(Item {
             size,
-            properties: Properties { key, expires_at, lane, priority },
+            properties: Properties { key, expires_at, lane, priority, find },
             due,
             stored: start..start + length,
             dedup,

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use super::{CHUNK, Facts};
 use crate::column::Column;
+use crate::find::{FindHashes, Probe};
 use crate::ids::{Millis, Seq};
 use crate::presence::Presence;
 use crate::properties::{Priority, Properties};
@@ -42,6 +43,8 @@ pub(super) struct Chunk {
     lanes: Vec<u64>,
     /// Priorities, up to the last message that has another one than the default.
     priorities: Vec<Priority>,
+    /// [`FindHashes`], up to the last message that has any.
+    finds: Vec<u64>,
     /// When messages expire, 0: never; empty when none of the chunk does.
     expiries: Vec<Millis>,
     /// The earliest and the latest of them; they stay when their messages go, so that they only ever span too much.
@@ -105,6 +108,15 @@ impl Chunk {
         all.filter(|(at, lane)| *lane != 0 && self.present.has(*at)).map(|(at, lane)| (self.number * CHUNK + at as u64, lane))
     }
 
+    /// The sequences of the stored messages that may be what `probe` looks for.
+    pub(super) fn candidates(&self, probe: &Probe) -> Vec<Seq> {
+        if self.finds.len() == self.slots() && probe.rules_out(&self.finds) {
+            return Vec::new();
+        }
+        let positions = self.stored().filter(|at| probe.may_match(self.properties(self.slot(*at))));
+        positions.map(|at| self.number * CHUNK + at as u64).collect()
+    }
+
     /// Admission time of the newest message that the columns have. No stored message of the chunk came later.
     pub(super) fn last_time(&self) -> Millis {
         self.slots().checked_sub(1).map_or(self.base_time, |last| self.time(last))
@@ -119,7 +131,8 @@ impl Chunk {
         debug_assert_eq!(self.length, at, "sequences are given without gaps");
         let time = self.note_time(facts.at);
         self.push_position(Some(facts.size), time);
-        let Properties { key, expires_at, lane, priority } = facts.properties;
+        let Properties { key, expires_at, lane, priority, find } = facts.properties;
+        self.push_find(at, find);
         self.push_lane_and_priority(at, lane, priority);
         if key != 0 || !self.keys.is_empty() {
             self.keys.resize(at, 0);
@@ -159,6 +172,7 @@ impl Chunk {
         }
         self.keys = only(&kept, &self.keys, 0);
         self.lanes = only(&kept, &self.lanes, 0);
+        self.finds = only(&kept, &self.finds, 0);
         self.priorities = only(&kept, &self.priorities, Priority::DEFAULT);
         self.expiries = only(&kept, &self.expiries, 0);
     }
@@ -187,6 +201,7 @@ impl Chunk {
             expires_at: self.expiries.get(slot).copied().unwrap_or(0),
             lane: self.lanes.get(slot).copied().unwrap_or(0),
             priority: self.priorities.get(slot).copied().unwrap_or(Priority::DEFAULT),
+            find: FindHashes::from_number(self.finds.get(slot).copied().unwrap_or(0)),
         }
     }
 
@@ -220,12 +235,20 @@ impl Chunk {
         }
     }
 
+    #[inline]
+    fn push_find(&mut self, at: usize, find: FindHashes) {
+        if find.are_some() {
+            self.finds.resize(at, 0);
+            self.finds.push(find.number());
+        }
+    }
+
     fn narrow_if_full(&mut self) {
         if self.is_full() {
             self.sizes.finish();
             self.times.finish();
             self.priorities.shrink_to_fit();
-            [&mut self.keys, &mut self.lanes, &mut self.expiries].into_iter().for_each(Vec::shrink_to_fit);
+            [&mut self.keys, &mut self.lanes, &mut self.expiries, &mut self.finds].into_iter().for_each(Vec::shrink_to_fit);
         }
     }
 
@@ -251,7 +274,7 @@ impl Chunk {
     /// Bytes that the columns of the properties have allocated.
     #[cfg(test)]
     pub(super) fn property_bytes(&self) -> usize {
-        8 * (self.keys.capacity() + self.lanes.capacity() + self.expiries.capacity()) + self.priorities.capacity()
+        8 * (self.keys.capacity() + self.lanes.capacity() + self.expiries.capacity() + self.finds.capacity()) + self.priorities.capacity()
     }
 }
 

@@ -384,7 +384,13 @@ fn content(
 /// The properties that an item begins with.
 #[inline]
 fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
-    Properties { key: key_hash(&item.ordering_key), expires_at, lane: key_hash(&item.lane), priority: priority_of(item.priority) }
+    Properties {
+        key: key_hash(&item.ordering_key),
+        expires_at,
+        lane: key_hash(&item.lane),
+        priority: priority_of(item.priority),
+        ..Properties::PLAIN
+    }
 }
 
 /// A priority that was checked.

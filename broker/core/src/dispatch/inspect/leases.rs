@@ -3,10 +3,11 @@
 //! `lane_census.rs` and the shard's statistics use them.
 
 use crate::dispatch::context::Context;
-use crate::dispatch::{Dispatch, GroupKey};
+use crate::dispatch::{Dispatch, GroupKey, LeaseId};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
 use crate::queue::Queue;
+use crate::rejection::Rejection;
 
 /// A message that a consumer holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct Holding {
     pub attempt: u32,
     /// It waits in its client, as far as the broker knows.
     pub waits: bool,
+    /// The counter of its lease. No other lease of this leader has it.
+    pub lease: u64,
 }
 
 impl Dispatch {
@@ -35,10 +38,26 @@ impl Dispatch {
         self.groups.get(&key).into_iter().flat_map(|live| live.leased.values()).filter_map(|counter| self.holding_of(*counter))
     }
 
+    /// The group and the position of a leased message, if `session` may settle the lease.
+    ///
+    /// # Errors
+    /// [`Rejection::StaleLease`].
+    pub fn leased_message(&self, session: SessionId, id: LeaseId) -> Result<(GroupKey, Seq), Rejection> {
+        let lease = self.leases.get(self.check(session, id)?).expect("just checked");
+        Ok((lease.group, lease.seq))
+    }
+
     fn holding_of(&self, counter: u64) -> Option<Holding> {
         let lease = self.leases.get(counter)?;
         let waits = !lease.settling && lease.progress.since().is_none();
-        Some(Holding { seq: lease.seq, session: lease.subscription.session, since: lease.granted_at, attempt: lease.attempt, waits })
+        Some(Holding {
+            seq: lease.seq,
+            session: lease.subscription.session,
+            since: lease.granted_at,
+            attempt: lease.attempt,
+            waits,
+            lease: counter,
+        })
     }
 
     /// For each detached lease, the connection that got it.

@@ -130,6 +130,24 @@ impl Dispatch {
         Ok(fail(state, lease, Reason::Rejected, &Failure { cause: Cause::Nack, now, not_before, error }))
     }
 
+    /// Ends a lease whose ack has a wrong result. The message becomes a dead letter whatever `on_failure` says: a retry would do the work
+    /// again, and a drop would hide the fault. Its queue must be no dead letter queue.
+    ///
+    /// # Errors
+    /// [`Rejection::StaleLease`].
+    pub fn reject_result(
+        &mut self,
+        state: &State,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        error: &str,
+    ) -> Result<Proposal, Rejection> {
+        let counter = self.check(session, id)?;
+        let failure = Failure { cause: Cause::Nack, now, not_before: now, error };
+        Ok(fail_by(OnFailure::Dlq, state, self.hold(counter), Reason::Rejected, &failure))
+    }
+
     fn retry_at(&self, state: &State, now: Millis, counter: u64, delay_ms: Option<u64>) -> Millis {
         let lease = self.leases.get(counter).expect("the caller has checked it");
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
@@ -158,10 +176,15 @@ fn retry(lease: &Lease, failure: &Failure<'_>) -> Proposal {
 }
 
 fn fail(state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> Proposal {
+    let source = state.queue(lease.group.queue).expect("a leased message's queue exists");
+    fail_by(source.on_failure(), state, lease, reason, failure)
+}
+
+fn fail_by(rule: OnFailure, state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> Proposal {
     let GroupKey { queue, group } = lease.group;
     let source = state.queue(queue).expect("a leased message's queue exists");
     let first_at = first_receipt_at(lease).unwrap_or(failure.now);
-    match source.on_failure() {
+    match rule {
         OnFailure::RetryForever => retry(lease, failure),
         OnFailure::Drop => Proposal::Settle { group: lease.group, seq: lease.seq, ending: Ending::Dropped },
         OnFailure::Dlq => Proposal::DeadLetter(Box::new(DeadLetter {

@@ -15,6 +15,7 @@
 use super::Chunk;
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::extension;
+use crate::find::{self, FindHashes};
 use crate::messages::CHUNK;
 use crate::properties::{Priority, Properties};
 
@@ -40,6 +41,11 @@ impl Chunk {
         let expiries = self.positions_of(&self.expiries);
         put_varint(out, expiries as u64);
         self.by_position(&self.expiries, expiries).for_each(|expiry| put_varint(out, expiry));
+        if self.has_find_hashes() {
+            out.extend_from_slice(&[extension::MARK, find::EXTENSION]);
+            self.stored().for_each(|at| out.extend_from_slice(&self.properties(self.slot(at)).find.number().to_le_bytes()));
+            out.push(extension::MARK);
+        }
         if self.last_with_lane_or_priority().is_some() {
             self.encode_lanes_and_priorities(out);
         }
@@ -75,7 +81,10 @@ impl Chunk {
         }
         if from.clone().byte() == Ok(extension::MARK) {
             from.byte()?;
-            extension::read_all(from, |_tag, _from| Ok(false))?;
+            extension::read_all(from, |tag, from| match tag {
+                find::EXTENSION => chunk.decode_find_hashes(from).map(|()| true),
+                _ => Ok(false),
+            })?;
         }
         if !from.is_empty() {
             chunk.decode_lanes_and_priorities(from)?;
@@ -88,6 +97,24 @@ impl Chunk {
     pub(in crate::messages) fn last_with_lane_or_priority(&self) -> Option<usize> {
         let slots = (0..self.lanes.len().max(self.priorities.len())).rev();
         slots.filter(|slot| self.properties(*slot).has_lane_or_priority()).map(|slot| self.position(slot)).find(|at| self.present.has(*at))
+    }
+
+    /// Whether a stored message has hashes for `find`.
+    pub(in crate::messages) fn has_find_hashes(&self) -> bool {
+        self.finds.iter().enumerate().any(|(slot, hashes)| *hashes != 0 && self.present.has(self.position(slot)))
+    }
+
+    /// Reads 8 bytes for each stored message.
+    fn decode_find_hashes(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        let (present, mut last) = (self.present, FindHashes::NONE);
+        for at in 0..self.length {
+            // A position without a message repeats its neighbour, because one without hashes would slow down the scan of its chunk.
+            if present.has(at) {
+                last = FindHashes::decode(from)?;
+            }
+            self.push_find(at, last);
+        }
+        Ok(())
     }
 
     /// How many positions a column reaches.

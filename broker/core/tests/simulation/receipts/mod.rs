@@ -100,7 +100,13 @@ impl World {
         for _ in 0..self.dice.within(1, 4) {
             let expires_at = if self.dice.one_in(12) { self.now + self.dice.within(1, 60) } else { 0 };
             let priority = if self.dice.one_in(8) { Priority::MAX } else { Priority::DEFAULT };
-            let properties = Properties { key: self.dice.below(3), expires_at, lane: self.dice.below(6).saturating_sub(3), priority };
+            let properties = Properties {
+                key: self.dice.below(3),
+                expires_at,
+                lane: self.dice.below(6).saturating_sub(3),
+                priority,
+                ..Properties::PLAIN
+            };
             writer.item(&mut payload, ItemHead { size: 10, properties, due: 0, dedup: None }, |out| {
                 stored::attachment(out, &attachment_of(self.now));
                 field_varint(out, 7, self.now);
