@@ -115,6 +115,7 @@ fn take_over_journal(
         return Ok(None);
     }
     state.forget_ended_pauses(logical_now(&state));
+    state.forget_unused_records().into_iter().for_each(|stream| locations.drop_queue(stream));
     store.checkpoint(checkpoint_of(&mut state, &mut locations, journal.last()), &JournalPayloads(journal.reader()))?;
     let mut found = BTreeSet::new();
     store.load(|key, value| {

@@ -169,6 +169,8 @@ const _: () = assert!(BATCH_BYTES_SOFT_MAX < BATCH_BYTES_MAX);
 const _: () = assert!(FRAME_BYTES_MAX + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES <= BATCH_BYTES_MAX);
 const _: () =
     assert!(MOVED_BYTES + FRAME_BYTES_MAX + DEAD_LETTER_OVERHEAD_BYTES + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES <= BATCH_BYTES_MAX);
+// The last dead letter of an entry may bring a record, which has far less than another MiB: headers, a short payload, errors or a result.
+const _: () = assert!(MOVED_BYTES + FRAME_BYTES_MAX + (1 << 20) <= BATCH_BYTES_MAX);
 const _: () = assert!(SEGMENT_BYTES as usize <= GENERATION_BYTES && GENERATION_BYTES <= GENERATION_BYTES_MAX);
 
 // Schedules. docs/schedules.md tells users of these limits.

@@ -64,6 +64,13 @@ impl Properties {
         Properties { key, find, ..Properties::PLAIN }
     }
 
+    /// The properties of this message's record. Nobody gets a record, so only its stored form keeps key, lane and priority.
+    #[must_use]
+    pub fn of_record(self) -> Properties {
+        let Properties { key: _, expires_at: _, lane: _, priority: _ } = self;
+        Properties::PLAIN
+    }
+
     /// Whether it has a lane or a priority.
     #[must_use]
     #[inline]

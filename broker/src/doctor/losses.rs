@@ -19,6 +19,9 @@ use crate::store::About;
 /// What is said to be lost with a message.
 const THE_MESSAGE: &str = "the message; it becomes a dead letter with the reason `damaged`";
 
+/// The same for a record.
+const THE_RECORD: &str = "the record of a finished message";
+
 impl Examination {
     pub(super) fn find_losses(&mut self, data_dir: &Path, stored: &Stored) -> Result<(), DoctorError> {
         self.note_store_flaws(stored);
@@ -29,8 +32,9 @@ impl Examination {
         self.check_tokens(data_dir, stored)?;
         self.report.queues = self.state.queue_count();
         let known: u64 = self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum();
-        self.is_inventory_lost |= stored.lost().any(|about| *about == About::Messages) && 2 * self.damages.len() as u64 > known;
-        self.report.messages = known.saturating_sub(self.damages.len() as u64);
+        let damaged = self.damages.keys().filter(|(queue, ..)| !queue.is_records()).count() as u64;
+        self.is_inventory_lost |= stored.lost().any(|about| *about == About::Messages) && 2 * damaged > known;
+        self.report.messages = known.saturating_sub(damaged);
         Ok(())
     }
 
@@ -75,7 +79,8 @@ impl Examination {
     /// Records a message that becomes a dead letter.
     fn lose(&mut self, (queue, space, number): (QueueId, Space, u64), finding: Finding, rest: Vec<u8>) {
         self.damages.insert((queue, space, number), Damage { what: finding.what.clone(), rest });
-        self.find(Finding { queue: Some(self.name_of(queue)), message: Some(number), lost: Some(THE_MESSAGE.to_owned()), ..finding });
+        let lost = if queue.is_records() { THE_RECORD } else { THE_MESSAGE };
+        self.find(Finding { queue: Some(self.name_of(queue)), message: Some(number), lost: Some(lost.to_owned()), ..finding });
     }
 
     /// Messages in records that fail their checksums.
@@ -99,7 +104,7 @@ impl Examination {
     /// Messages that the state lists, and that neither store nor journal has.
     fn find_missing(&mut self, stored: &Stored) {
         let mut missing = Vec::new();
-        for queue in self.state.queues() {
+        for queue in self.state.queues_and_records() {
             let live = std::iter::successors(queue.messages().next_at(0), |seq| queue.messages().next_at(seq + 1));
             let delayed = queue.delayed().iter().map(|(key, _)| (Space::Delayed, key.number));
             for (space, number) in live.map(|seq| (Space::Live, seq)).chain(delayed) {

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use qwerq_core::entry::{Cancelled, Moved, Origin, Publish};
+use qwerq_core::entry::{Cancelled, Finished, Moved, Origin, Publish};
 use qwerq_core::{Body, DecodeError, Entry, Millis, State};
 
 use super::examination::{Examination, Known};
@@ -213,11 +213,31 @@ impl Examination {
             // Whoever proposed it may not have known the last one.
             *epoch = self.state.epoch() + 1;
         }
+        if self.progress.only_adds
+            && let Body::Finished(finished) = body
+        {
+            let Finished { endings, dead_letters, mut records } = *finished;
+            records.retain(|record| !record.stored.is_empty());
+            if !records.is_empty() {
+                let records = Body::Publish(Publish { queue: endings.queue.records(), items: records });
+                self.apply_salvaged(now, records, payload, position, is_sound);
+            }
+            if dead_letters.is_empty() {
+                self.progress.passed_over += 1;
+                return;
+            }
+            body = Body::Moved(Moved { origin: Origin::Invalid { queue: endings.queue, count: dead_letters.len() }, items: dead_letters });
+        }
         let body = if self.progress.only_adds { what_it_adds(body, &self.state) } else { Some(body) };
         let Some(body) = body else {
             self.progress.passed_over += 1;
             return;
         };
+        self.apply_salvaged(now, body, payload, position, is_sound);
+    }
+
+    /// Applies an entry, or a part of it, and makes its queue if that is lost.
+    fn apply_salvaged(&mut self, now: Millis, body: Body, payload: &[u8], position: Position, is_sound: bool) {
         match &body {
             Body::Publish(Publish { queue, .. }) => self.state.adopt_queue(now, *queue),
             Body::Moved(Moved { origin: Origin::Invalid { queue, .. }, .. }) if self.progress.only_adds => {

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prost::Message as _;
+use qwerq_core::record::Record;
 use qwerq_core::stored::key_hash;
 use qwerq_core::{Body, DecodeError, DelayedKey, Facts, Format, Millis, Priority, Properties, QueueId, Space, State};
 use qwerq_proto::wire;
@@ -154,13 +155,15 @@ impl Examination {
                 Piece::Damaged(key, _) => (key, &[][..]),
             };
             if !index.has(state, key) && (lacks_rows || is_newer(numbering(key), key.number)) {
-                found.entry(numbering(key)).or_default().push((key.number, facts_of(bytes)));
+                let facts = if QueueId(key.queue).is_records() { facts_of_record(bytes) } else { facts_of(bytes) };
+                found.entry(numbering(key)).or_default().push((key.number, facts));
             }
         })?;
         let has_found = !found.is_empty();
         for ((queue, space), messages) in found {
             self.state.adopt_queue(now(), queue);
             let (what, lost) = match space {
+                Space::Live if queue.is_records() => ("records", "nothing else; the records are kept"),
                 Space::Live => ("messages", "their times to live; the messages are kept"),
                 Space::Delayed => ("delayed messages", "their delays and times to live; the messages are delivered at once"),
             };
@@ -182,6 +185,7 @@ impl Examination {
             (Some(b'S'), _) => "counters, which are counted again",
             (Some(b'F'), _) => "a file of a contract, a known client, or a record of the audit trail",
             (Some(b'T'), _) => "a token, which is no longer valid; create it again",
+            (_, Some((queue, _))) if queue.is_records() => "a list of records, which is restored",
             (_, Some((_, 0))) => "the name and the options of a queue; its messages are in a queue named recovered-N",
             (_, Some((_, 1 | 30))) => "a part of the queue's contract",
             (_, Some((_, 2))) => {
@@ -222,6 +226,15 @@ fn facts_of(stored: &[u8]) -> Facts {
         size,
         properties: Properties { key: key_hash(&message.ordering_key), lane: key_hash(&message.lane), priority, ..Properties::PLAIN },
         at,
+    }
+}
+
+/// The same for a record.
+fn facts_of_record(stored: &[u8]) -> Facts {
+    Facts {
+        size: u32::try_from(stored.len()).unwrap_or(u32::MAX - 1),
+        properties: facts_of(stored).properties.of_record(),
+        at: Record::decode(stored).map_or_else(|_| now(), |record| record.ended_at),
     }
 }
 

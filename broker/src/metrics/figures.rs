@@ -219,6 +219,8 @@ pub struct Activity {
     pub failed: u64,
     /// Became dead letters.
     pub dead_lettered: u64,
+    /// Ended without the record that it keeps, because the disk was full or the message was damaged.
+    pub records_missed: u64,
     /// Published by its schedules.
     pub schedule_runs: u64,
     /// Times for which its schedules have published no message.

@@ -85,6 +85,8 @@ pub struct Metrics {
     pub job_steps: Counter,
     /// Messages that the disk has damaged.
     pub damaged: Counter,
+    /// Messages that ended without the record that their queue keeps.
+    pub records_missed: Counter,
     /// Accepted messages of clients whose contract the queue does not have.
     pub unknown_contracts: Warnings,
     /// Accepted messages that break a value rule.
@@ -155,6 +157,7 @@ impl Default for Metrics {
             unevaluated: Counter::default(),
             job_steps: Counter::default(),
             damaged: Counter::default(),
+            records_missed: Counter::default(),
             unknown_contracts: Warnings::default(),
             rule_warnings: Warnings::default(),
             calls_in_flight: Gauge::default(),

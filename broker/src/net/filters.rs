@@ -17,6 +17,7 @@ use crate::shard::{Command, FilterErrors, version_for};
 pub(super) fn expressions_of(operation: &Operation) -> Vec<&str> {
     let (own, groups): (&str, &[wire::GroupUpdate]) = match operation {
         Operation::Peek(peek) => (&peek.filter, &[]),
+        Operation::RecordList(list) => (&list.filter, &[]),
         Operation::DeadLetters(wanted) | Operation::DeadLettersByError(wanted) | Operation::DeadLettersPurge(wanted) => {
             (&wanted.filter, &[])
         }

@@ -27,6 +27,7 @@ mod monitoring;
 mod operations;
 mod publish;
 mod queries;
+mod records;
 mod replication;
 mod schedules;
 mod start;

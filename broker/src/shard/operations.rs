@@ -35,6 +35,9 @@ impl Shard {
             QueueDelete(queue) => self.admin().queue_delete(requester, &queue.name),
             QueueInfo(queue) => self.admin().queue_info(&queue.name),
             QueuePurge(queue) => self.admin().queue_purge(requester, &queue.name),
+            RecordList(list) => self.record_list(list),
+            RecordGet(name) => self.record_get(name),
+            RecordsPurge(queue) => self.admin().records_purge(requester, &queue.name),
             QueueList(list) => self.admin().queue_list(requester, list),
             GroupCreate(group) => {
                 let is_made = self.leader.waiting.has_made_group;

@@ -12,6 +12,7 @@ use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Write;
 
 use super::admin::access::audit::until_denials_due;
+use super::records::Remarks;
 use super::waiting::Reason;
 use super::{Fault, Shard};
 
@@ -95,7 +96,7 @@ const TIMERS: &[Timer] = &[
         action: Action::Batch(|shard, now| {
             for proposal in shard.leader.dispatch.tick(&shard.state, now) {
                 shard.admin().note_failure(&proposal, "");
-                shard.propose(now, proposal);
+                shard.propose_with(now, proposal, Remarks::error("the lease ran out"));
             }
             Ok(())
         }),

@@ -16,6 +16,7 @@ use crate::shard::connections::sessions::Sessions;
 use crate::shard::filters::search::Search;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::jobs::{Job, Rest};
+use crate::shard::records::Remarks;
 use crate::shard::{Command, Fault, Parts, Shard};
 
 use super::AdminState;
@@ -98,6 +99,11 @@ impl Admin<'_> {
         self.shard.figures(queue, true)
     }
 
+    /// How many records a queue has. `None`: it keeps none.
+    pub(super) fn records_info(&self, queue: &Queue) -> Option<wire::RecordsInfo> {
+        self.shard.records_info(queue)
+    }
+
     /// How long the oldest message of a queue has waited for a consumer. `None`: none waits.
     pub(super) fn oldest_wait_ms(&self, queue: &Queue) -> Option<u64> {
         self.shard.oldest_wait_ms(queue, self.shard.clock.now())
@@ -162,8 +168,9 @@ impl Admin<'_> {
     ) -> Result<Result<(), Inapplicable>, Fault> {
         let now = self.clock().now();
         let proposed = self.shard.leader.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
-        let outcome = proposed.map(|proposal| self.shard.propose(now, proposal));
-        // A dead letter must stand before its audit record, or a full batch could part them.
+        let outcome = proposed.map(|proposal| self.shard.propose_with(now, proposal, Remarks::error("dropped by an operator")));
+        // The entry must stand before its audit record, or a full batch could part them.
+        self.shard.write_endings()?;
         self.shard.write_dead_letters()?;
         Ok(outcome)
     }

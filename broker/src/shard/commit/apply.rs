@@ -32,6 +32,13 @@ pub(crate) fn apply_entry(
             locations.add((queue.id, Space::Delayed), queue.next_delayed(), located(true));
         }
         Body::Moved(moved) => arriving = moved.items.iter().map(|item| locate(&item.stored)).collect(),
+        Body::Finished(finished) => {
+            arriving = finished.dead_letters.iter().map(|item| locate(&item.stored)).collect();
+            if let Some(stream) = state.queue(finished.endings.queue).and_then(|queue| state.records(queue)) {
+                let records = state.ending_now(&finished.endings).into_iter().filter_map(|at| finished.record(at));
+                locations.add((stream.id, Space::Live), stream.next_seq(), records.map(|item| locate(&item.stored)));
+            }
+        }
         Body::GroupDeleted { queue, .. } | Body::Sought { queue, .. } | Body::SettledThrough { queue, .. } => {
             before = stored(state, *queue)
         }
@@ -63,6 +70,7 @@ pub(crate) fn apply_entry(
         }
         Applied::Queue(queue) if state.queue(*queue).is_none() => {
             locations.drop_queue(*queue);
+            locations.drop_queue(queue.records());
             deleted_queues::free(state.take_deleted_queues());
         }
         // This visits all locations of the queue, so it runs only if messages were removed.

@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use qwerq_core::dispatch::{DeadLetter, GroupKey};
 use qwerq_core::entry::{
-    AttemptEnded, Cancelled, Ended, ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin, PUBLISH_KIND, Publish, Settle,
+    AttemptEnded, Cancelled, Ended, Endings, EntryKind, Finished, ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin,
+    PUBLISH_KIND, Publish, Settle,
 };
 use qwerq_core::{Body, Entry, Millis, Proposal, QueueId, Seq};
 use rustc_hash::FxHashMap;
@@ -13,6 +14,7 @@ use crate::cluster::turn::{self, Draft};
 use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
+use crate::shard::records::{Drafts, Finishing};
 
 /// An entry of the batch, and where its payload begins and ends in the buffer.
 #[derive(Debug)]
@@ -65,6 +67,9 @@ pub(in crate::shard) struct Log {
     groups: Vec<GroupKey>,
     /// Dead letters, whose payloads have to be read before they can be written.
     dead_letters: Vec<DeadLetter>,
+    /// The same for other endings whose outcome matters, and about their bytes.
+    finishing: Vec<Finishing>,
+    finishing_bytes: usize,
 }
 
 /// A message that moves, in the form in which it arrives.
@@ -94,6 +99,8 @@ impl Log {
             ended: FxHashMap::default(),
             groups: Vec::new(),
             dead_letters: Vec::new(),
+            finishing: Vec::new(),
+            finishing_bytes: 0,
         }
     }
 
@@ -114,7 +121,7 @@ impl Log {
 
     /// Whether there is nothing to commit.
     pub(in crate::shard) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.groups.is_empty() && self.dead_letters.is_empty()
+        self.entries.is_empty() && self.groups.is_empty() && self.dead_letters.is_empty() && self.finishing.is_empty()
     }
 
     /// Takes the dead letters that wait to be written.
@@ -122,15 +129,28 @@ impl Log {
         std::mem::take(&mut self.dead_letters)
     }
 
+    /// Adds an ending that is written later, with its record.
+    pub(in crate::shard) fn push_finishing(&mut self, finishing: Finishing) {
+        self.finishing_bytes += finishing.bytes();
+        self.finishing.push(finishing);
+    }
+
+    /// Takes the endings that wait to be written.
+    pub(in crate::shard) fn take_finishing(&mut self) -> Vec<Finishing> {
+        self.finishing_bytes = 0;
+        std::mem::take(&mut self.finishing)
+    }
+
     /// Bytes of the batch so far.
     pub(in crate::shard) fn bytes(&self) -> usize {
-        self.batch.len()
+        self.batch.len() + self.finishing_bytes
     }
 
     /// Settlements and ended attempts so far.
     pub(super) fn settlements(&self) -> u64 {
         let of = |group| self.settles.get(group).map_or(0, Vec::len) + self.ended.get(group).map_or(0, Vec::len);
-        self.groups.iter().map(of).sum::<usize>() as u64
+        let finished = |logged: &Logged| if let Body::Finished(finished) = &logged.body { finished.endings.seqs.len() } else { 0 };
+        self.groups.iter().map(of).chain(self.entries.iter().map(finished)).sum::<usize>() as u64
     }
 
     /// Whether another `bytes` fit into the batch.
@@ -187,6 +207,21 @@ impl Log {
             writer.item(self.batch.buffer(), head, |out| out.extend_from_slice(&stored));
         }
         self.end_entry(now, Body::Moved(Moved { origin, items: writer.finish() }), payload_at);
+    }
+
+    /// Adds a Finished entry. If its messages are dead-lettered, it needs a dead letter for each.
+    pub(in crate::shard) fn push_finished(&mut self, now: Millis, endings: Endings, dead_letters: Vec<MovedMessage>, records: &Drafts) {
+        self.batch.begin_entry(EntryKind::Finished.byte());
+        let payload_at = self.batch.buffer().len();
+        let mut writer = ItemWriter::begin_finished(self.batch.buffer(), now, &endings);
+        for MovedMessage { head, stored } in dead_letters {
+            writer.item(self.batch.buffer(), head, |out| out.extend_from_slice(&stored));
+        }
+        for (head, stored) in records.items() {
+            writer.item(self.batch.buffer(), head, |out| out.extend_from_slice(stored));
+        }
+        let finished = Finished::new(endings, writer.finish()).expect("each message has its items");
+        self.end_entry(now, Body::Finished(Box::new(finished)), payload_at);
     }
 
     /// Ends the batch, and takes the entries out of it that do not fit. [`Log::push_overflow`] puts them into the next one.
@@ -252,11 +287,13 @@ impl Log {
     }
 
     /// Whether the next batch may be collected before this one is applied. That is so if this one has only new and due messages, cancels by delay
-    /// key, leases, settlements, ended attempts, and notes that admission does not read, and need not be split.
+    /// key, leases, settlements, records, ended attempts, and notes that admission does not read, and need not be split.
     pub(super) fn may_overlap(&self) -> bool {
-        let is_simple = |logged: &Logged| {
-            matches!(
-                logged.body,
+        let is_simple = |logged: &Logged| match &logged.body {
+            Body::Finished(finished) => finished.dead_letters.is_empty() && finished.endings.group.is_some(),
+            Body::Floor { queue, .. } => queue.is_records(),
+            body => matches!(
+                body,
                 Body::Publish(_)
                     | Body::Cancelled { which: Cancelled::ByDelayKey(_), .. }
                     | Body::Moved(Moved { origin: Origin::Due { .. }, .. })
@@ -265,7 +302,7 @@ impl Log {
                     | Body::FilteredOut(_)
                     | Body::ClientSeen { .. }
                     | Body::WallClock { .. }
-            )
+            ),
         };
         let settle_bytes = |group| {
             let (settled, ended) = (self.settles.get(group).map_or(0, Vec::len), self.ended.get(group).map_or(0, Vec::len));
@@ -341,6 +378,7 @@ impl Log {
         self.ended.clear();
         self.groups.clear();
         self.dead_letters.clear();
+        self.take_finishing();
     }
 
     /// Makes entries of the collected settlements and ended attempts.

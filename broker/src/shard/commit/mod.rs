@@ -17,6 +17,7 @@ use qwerq_core::{Applied, Body, Proposal};
 use crate::runtime;
 use crate::store::Location;
 
+use super::records::Remarks;
 use super::{Fault, Shard};
 use apply::apply_entry;
 use log::Committed;
@@ -24,6 +25,11 @@ use log::Committed;
 impl Shard {
     /// Adds a proposal of dispatch to the batch, and counts how messages end.
     pub(super) fn propose(&mut self, now: qwerq_core::Millis, proposal: Proposal) {
+        self.propose_with(now, proposal, Remarks::default());
+    }
+
+    /// The same with what a record keeps of the end of a delivery.
+    pub(super) fn propose_with(&mut self, now: qwerq_core::Millis, proposal: Proposal, remarks: Remarks<'_>) {
         match &proposal {
             Proposal::Settle { group, ending: Ending::Acked, .. } => self.activities.of(group.queue).acked += 1,
             Proposal::Settle { group, ending: Ending::Dropped, .. } => {
@@ -50,12 +56,13 @@ impl Shard {
         }
         match proposal {
             Proposal::DeadLetter(dead_letter) => self.propose_dead_letter(now, *dead_letter),
-            other => self.log.propose(now, other),
+            other => self.propose_to_log(now, other, remarks),
         }
     }
 
     /// Makes the batch durable, applies it, and answers what waited for it.
     pub(super) fn commit(&mut self) -> Result<(), Fault> {
+        self.write_endings()?;
         self.dead_letter_damaged()?;
         self.write_dead_letters()?;
         self.write()?;
@@ -134,6 +141,9 @@ impl Shard {
                 self.parts.metrics.published.add(count);
                 self.checkpoints.published(count);
                 self.activities.of(publish.queue).published += count;
+            }
+            if let Body::Finished(finished) = &logged.body {
+                self.checkpoints.published(finished.records.len() as u64);
             }
             let (start, record) = (appended.position(logged.payload_at), &appended.buffer[logged.payload_at..]);
             let locate = |range: &_| Location::within(start, record, range);

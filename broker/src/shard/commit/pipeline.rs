@@ -283,6 +283,7 @@ impl Reply {
 impl Shard {
     /// Ends a turn's batch: commits it, or submits it without waiting.
     pub(in crate::shard) fn end_batch(&mut self) -> Result<(), Fault> {
+        self.write_endings()?;
         if !self.may_overlap() {
             return self.commit();
         }

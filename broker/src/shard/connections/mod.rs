@@ -13,6 +13,7 @@ use qwerq_proto::wire;
 use crate::config::Durability;
 use crate::runtime;
 
+use super::records::Remarks;
 use super::{Fault, Shard};
 use reply::{ItemReply, PublishReply, Reply, ResultFlag};
 
@@ -119,7 +120,7 @@ impl Shard {
         self.leader.filters.tails.closed(session);
         for proposal in self.leader.dispatch.disconnect(&self.state, now, session, graceful) {
             self.admin().note_failure(&proposal, "");
-            self.propose(now, proposal);
+            self.propose_with(now, proposal, Remarks::error("the consumer's connection ended"));
         }
         // The outbox is closed behind the replies that still wait for the commit.
         self.leader.replies.push(Reply::End(session));

@@ -46,7 +46,12 @@ impl Shard {
             return Ok(());
         }
         for ((queue, space, number), damage) in std::mem::take(&mut self.payloads.damages).0 {
-            if self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.has_replicas()) {
+            let has_replicas = self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.has_replicas());
+            if queue.is_records() {
+                self.skip_damaged_record(queue, number, &damage, has_replicas);
+                continue;
+            }
+            if has_replicas {
                 let name = self.state.queue(queue).map_or_else(String::new, |queue| queue.name.to_string());
                 return Err(Fault::Damaged { queue: name, seq: number, damage: damage.what });
             }
@@ -59,6 +64,16 @@ impl Shard {
             self.dead_letter_one(queue, space, number, &damage);
         }
         Ok(())
+    }
+
+    /// A damaged record makes no dead letter and stops no node. It is removed, unless other nodes have it.
+    fn skip_damaged_record(&mut self, id: QueueId, number: u64, damage: &Damage, has_replicas: bool) {
+        let Some(queue) = self.state.queue(id.owner()) else { return };
+        tracing::error!(queue = %queue.name, record = number, damage = damage.what, "a record is damaged, and is left out. Check the disk");
+        self.parts.metrics.damaged.add(1);
+        if !has_replicas {
+            self.log.push(self.clock.now(), Body::Removed { queue: id, seqs: vec![number] });
+        }
     }
 
     fn dead_letter_one(&mut self, id: QueueId, space: Space, number: u64, damage: &Damage) {
@@ -74,6 +89,9 @@ impl Shard {
             "A STORED MESSAGE IS DAMAGED. It becomes a dead letter without its payload; the others go on. Check the disk"
         );
         self.parts.metrics.damaged.add(1);
+        if space == Space::Live {
+            self.count_missed_record(id, number);
+        }
         for step in steps {
             match step {
                 DamageEntry::Move(origin, dead_letter) => self.log.push_moved(now, origin, vec![dead_letter]),
@@ -94,7 +112,7 @@ pub(crate) enum Lost {
 pub(crate) enum DamageEntry {
     /// The message moves, and this dead letter replaces it.
     Move(Origin, MovedMessage),
-    /// A message is removed. For one of a `.dlq` nothing arrives.
+    /// A message is removed. For a record, or one of a `.dlq`, nothing arrives.
     Remove(QueueId, Seq),
 }
 
@@ -114,7 +132,7 @@ pub(crate) fn replacing_entries(state: &State, wall: Millis, id: QueueId, lost: 
     };
     let dead_letter = || substitute(&queue.name, Some(seq), damage, wall);
     match state.named_dead_letter_queue(queue) {
-        _ if queue.is_dlq() => steps.push(DamageEntry::Remove(id, seq)),
+        _ if queue.is_dlq() || id.is_records() => steps.push(DamageEntry::Remove(id, seq)),
         // As an invalid message it stays out of a queue that has a contract.
         Some(_) => steps.extend([DamageEntry::Remove(id, seq), DamageEntry::Move(Origin::Invalid { queue: id, count: 1 }, dead_letter())]),
         None => steps.push(DamageEntry::Move(Origin::Failed { queue: id, group: None, seqs: vec![seq] }, dead_letter())),

@@ -6,14 +6,16 @@ pub(super) mod postponed;
 
 use std::collections::BTreeMap;
 
-use qwerq_core::dispatch::DeadLetter;
-use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
+use qwerq_core::dispatch::{DeadLetter, Reason};
+use qwerq_core::entry::{Endings, ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
+use qwerq_core::record::Outcome;
 use qwerq_core::stored::header;
 use qwerq_core::{GroupId, Millis, QueueId};
 
 use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
 
 use super::commit::log::MovedMessage;
+use super::records::Finishing;
 use super::{Fault, Shard};
 pub(super) use named::{arriving_in, contract_queue, is_kept, version_in};
 
@@ -79,7 +81,7 @@ impl Cause<'_> {
     }
 }
 
-fn truncated(text: &str) -> &str {
+pub(super) fn truncated(text: &str) -> &str {
     &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
 }
 
@@ -93,15 +95,17 @@ impl Shard {
     /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed since, so their messages still exist. If an
     /// earlier entry of the same batch removes one, the state skips its dead letter.
     pub(super) fn write_dead_letters(&mut self) -> Result<(), Fault> {
-        let mut by_group: BTreeMap<(QueueId, Option<GroupId>), Vec<DeadLetter>> = BTreeMap::new();
+        let mut by_group: BTreeMap<(QueueId, Option<GroupId>, bool), Vec<DeadLetter>> = BTreeMap::new();
         self.leader.postponed.admitted_bytes = 0;
         for dead_letter in self.log.take_dead_letters() {
-            by_group.entry((dead_letter.queue, dead_letter.group)).or_default().push(dead_letter);
+            // No group has ended what no filter matches.
+            let needs_outcome = dead_letter.reason != Reason::Unmatched && self.state.needs_outcome(dead_letter.queue, dead_letter.seq);
+            by_group.entry((dead_letter.queue, dead_letter.group, needs_outcome)).or_default().push(dead_letter);
         }
-        for ((queue, group), dead_letters) in by_group {
+        for ((queue, group, needs_outcome), dead_letters) in by_group {
             let mut dead_letters = dead_letters.into_iter().peekable();
             while dead_letters.peek().is_some() {
-                self.write_some_dead_letters(queue, group, &mut dead_letters)?;
+                self.write_some_dead_letters(queue, group, needs_outcome, &mut dead_letters)?;
             }
         }
         Ok(())
@@ -111,22 +115,31 @@ impl Shard {
         &mut self,
         queue: QueueId,
         group: Option<GroupId>,
+        needs_outcome: bool,
         dead_letters: &mut impl Iterator<Item = DeadLetter>,
     ) -> Result<(), Fault> {
         let now = self.clock.now();
         let (mut seqs, mut messages, mut bytes) = (Vec::new(), Vec::new(), 0);
-        while seqs.len() < MESSAGES_PER_ENTRY_MAX && bytes < MOVED_BYTES {
+        let mut records = self.begin_drafts(queue);
+        while seqs.len() < MESSAGES_PER_ENTRY_MAX && bytes + records.bytes() < MOVED_BYTES {
             let Some(dead_letter) = dead_letters.next() else { break };
             let Some(message) = self.make_dead_letter(&dead_letter, now)? else { continue };
             bytes += message.stored.len();
             seqs.push(dead_letter.seq);
             messages.push(message);
+            if needs_outcome {
+                self.draft_record(now, &Finishing::of_dead_letter(&dead_letter), &mut records);
+            }
         }
         if seqs.is_empty() {
             return Ok(());
         }
-        self.make_room(bytes)?;
-        self.log.push_moved(now, Origin::Failed { queue, group, seqs }, messages);
+        self.make_room(bytes + records.bytes())?;
+        if needs_outcome {
+            self.log.push_finished(now, Endings { queue, group, outcome: Outcome::DeadLettered, seqs }, messages, &records);
+        } else {
+            self.log.push_moved(now, Origin::Failed { queue, group, seqs }, messages);
+        }
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use crate::token::Right;
 use crate::shard::admin::clients::seen::MadeFor;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{check_name, group_of, queue_of};
+use crate::shard::records::Remarks;
 use crate::shard::{Fault, Shard};
 
 pub(super) const PREFETCH_DEFAULT: u32 = 32;
@@ -209,7 +210,7 @@ impl Shard {
                 }
                 let waiting = self.leader.postponed.len();
                 self.admin().note_failure(&proposal, reason);
-                self.propose(now, proposal);
+                self.propose_with(now, proposal, Remarks::error(reason));
                 if self.leader.postponed.len() > waiting { Err(crate::shard::dead_letters::postponed::not_written_yet()) } else { Ok(()) }
             });
             match outcome {

@@ -38,6 +38,15 @@ impl Search {
             })
     }
 
+    /// Counts a message as read that cannot be evaluated. It does not match.
+    pub(in crate::shard) fn cannot_evaluate(&mut self, reason: &str) -> bool {
+        if self.searched.unevaluated == 0 {
+            reason.clone_into(&mut self.searched.reason);
+        }
+        self.searched.unevaluated += 1;
+        self.takes(&[], false)
+    }
+
     /// Whether the step must end. All searches of a turn share one bound, but each reads a message, so that it comes to an end.
     pub(in crate::shard) fn is_enough(&self) -> bool {
         self.searched.read > 0 && self.meter.is_spent()

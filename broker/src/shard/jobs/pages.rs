@@ -20,6 +20,7 @@ pub(in crate::shard) fn is_page(command: &Command) -> bool {
         Command::Operation(_, operation) | Command::LargeReply(_, operation, _) => match &**operation {
             Operation::Peek(peek) => !peek.filter.is_empty(),
             Operation::Dump(_)
+            | Operation::RecordList(_)
             | Operation::ChangePreview(_)
             | Operation::DeadLetters(_)
             | Operation::DeadLettersByError(_)

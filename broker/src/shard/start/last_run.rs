@@ -44,6 +44,7 @@ fn messages_in(kind: u8, payload: &[u8]) -> u64 {
     match Entry::decode(kind, payload).map(|entry| entry.body) {
         Ok(Body::Publish(publish)) => publish.items.len() as u64,
         Ok(Body::Moved(moved)) => moved.items.len() as u64,
+        Ok(Body::Finished(finished)) => finished.dead_letters.len() as u64,
         // The damage may be in the kind.
         Ok(Body::Skipped { .. }) | Err(_) => (payload.len() / MESSAGE_BYTES_MIN) as u64,
         Ok(_) => 0,

@@ -158,7 +158,7 @@ impl Shard {
             cluster_id: self.parts.cluster.as_ref().map(|cluster| cluster.status().cluster_id),
             queues: self.state.queue_count() as u64,
             messages: self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum(),
-            bytes: self.state.queues().map(|queue| queue.messages().bytes() + queue.delayed().bytes()).sum(),
+            bytes: self.state.queues_and_records().map(|queue| queue.messages().bytes() + queue.delayed().bytes()).sum(),
         });
     }
 

@@ -126,7 +126,7 @@ impl Locations {
     }
 
     /// Forgets a queue.
-    pub(in crate::shard) fn drop_queue(&mut self, queue: QueueId) {
+    pub(crate) fn drop_queue(&mut self, queue: QueueId) {
         for space in [Space::Live, Space::Delayed] {
             self.fresh.remove(&(queue, space));
             self.frozen.remove(&(queue, space));
@@ -236,6 +236,14 @@ impl Payloads {
     /// Calls `each` with a message's stored form. `None`: it is damaged.
     pub(in crate::shard) fn with<T>(&mut self, queue: QueueId, seq: Seq, each: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
         self.with_in((queue, Space::Live), seq, each)
+    }
+
+    /// The same for a caller that can do without the message. Neither damage nor a read error has any effect.
+    pub(in crate::shard) fn if_sound<T>(&mut self, queue: QueueId, seq: Seq, each: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        let known = std::mem::take(&mut self.damages);
+        let read = self.with(queue, seq, each);
+        self.damages = known;
+        read.ok().flatten()
     }
 
     /// As [`Payloads::with`], by the number of either numbering.

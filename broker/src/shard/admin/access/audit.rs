@@ -189,6 +189,9 @@ impl Admin<'_> {
             Body::QueueDeleted { queue } => {
                 about(queue, Action::QueueDelete.name(), &|queue| (String::new(), vec![value("messages", queue.stored_messages(), "")]))
             }
+            Body::Purged { queue, .. } if queue.is_records() => about(&queue.owner(), Action::RecordsPurge.name(), &|_| {
+                (String::new(), vec![value("records", self.state().queue(*queue).map_or(0, Queue::stored_messages), 0)])
+            }),
             Body::Purged { queue, .. } => {
                 about(queue, Action::QueuePurge.name(), &|queue| (String::new(), vec![value("messages", queue.stored_messages(), 0)]))
             }

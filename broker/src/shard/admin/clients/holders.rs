@@ -10,7 +10,8 @@ use qwerq_core::dispatch::Holding;
 use qwerq_proto::Excerpt;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::shard::admin::Admin;
+use crate::shard::admin::{Admin, AdminState};
+use crate::shard::connections::sessions::Sessions;
 
 /// Up to this many names are kept without a scan of all leases.
 const UNUSED_KEPT: usize = 1_024;
@@ -23,11 +24,18 @@ pub(in crate::shard::admin) struct Holders {
     used: usize,
 }
 
+impl AdminState {
+    /// The name of the client that has a lease. Empty: it has given none.
+    pub(in crate::shard) fn holder_name<'a>(&'a self, sessions: &'a Sessions, holding: &Holding) -> &'a str {
+        let open = sessions.get(holding.session).map(|session| &session.client);
+        open.or_else(|| self.holders.names.get(&holding.session).map(|(name, _)| name)).map_or("", |name| name)
+    }
+}
+
 impl Admin<'_> {
     /// The name of the client that has a lease. Empty: it has given none.
     pub(in crate::shard) fn holder_name(&self, holding: &Holding) -> &str {
-        let open = self.sessions().get(holding.session).map(|session| &session.client);
-        open.or_else(|| self.own().holders.names.get(&holding.session).map(|(name, _)| name)).map_or("", |name| name)
+        self.own().holder_name(self.sessions(), holding)
     }
 
     /// The address and port of a client that is connected or has a lease. They tell the replicas of a program apart.

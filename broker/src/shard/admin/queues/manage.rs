@@ -127,6 +127,17 @@ impl Admin<'_> {
         Ok(wire::Purged { messages, next_seq: None, searched: None })
     }
 
+    pub(in crate::shard) fn records_purge(&mut self, requester: Requester, name: &str) -> Handled<wire::Purged> {
+        // The purge also takes the records of all that was acknowledged before it.
+        self.commit()?;
+        let Some(stream) = self.state().records(queue_of(self.state(), name)?) else { return Ok(wire::Purged::default()) };
+        let messages = stream.messages().count();
+        let body = Body::Purged { queue: stream.id, to: stream.next_seq(), delayed_to: 0 };
+        self.commit_change(body)?;
+        self.note_removal(requester, name, "the records of a queue were purged");
+        Ok(wire::Purged { messages, ..wire::Purged::default() })
+    }
+
     /// Logs who has removed data for good.
     fn note_removal(&self, requester: Requester, queue: &str, what: &str) {
         let by = self.sessions().get(requester.session).map(|session| session.caller.to_string());
@@ -206,6 +217,7 @@ impl Admin<'_> {
             oldest_wait_ms: self.oldest_wait_ms(queue),
             unmatched: figures.activity.unmatched_kept + figures.activity.unmatched_dropped.count,
             unmatched_dropped: figures.activity.unmatched_dropped.count,
+            records: self.records_info(queue),
         }
     }
 }

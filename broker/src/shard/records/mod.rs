@@ -1,0 +1,207 @@
+//! Records of finished messages, and the entries for all endings whose outcome matters.
+//!
+//! This file collects the endings of a batch, and writes them with their records before the batch ends. A record never fails an ending: if
+//! the disk has no room or the message cannot be read, the message ends without one, and that is counted. `read.rs` answers requests.
+
+mod read;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey};
+use qwerq_core::entry::{Endings, ItemHead, MESSAGES_PER_ENTRY_MAX};
+use qwerq_core::record::{Failure, Outcome, Record};
+use qwerq_core::{GroupId, Millis, Properties, Proposal, Queue, QueueId, Seq};
+
+use crate::limits::{BATCH_ITEM_BYTES, MOVED_BYTES};
+use crate::store::Write;
+
+use super::dead_letters::truncated;
+use super::{Fault, Shard};
+pub(super) use read::tracked;
+
+/// What a record says of a message that has expired.
+const EXPIRED: &str = "its time to live has passed";
+
+/// What the end of a delivery has brought besides its proposal.
+#[derive(Debug, Default)]
+pub(super) struct Remarks<'a> {
+    /// Why it has failed. The record of a dropped message keeps it. A dead letter has its own.
+    pub(super) error: &'a str,
+    /// The result in its ack, and the version of the contract that has accepted it (0: none).
+    pub(super) result: Option<(Bytes, u32)>,
+}
+
+impl Remarks<'_> {
+    pub(super) fn error(error: &str) -> Remarks<'_> {
+        Remarks { error, result: None }
+    }
+}
+
+/// A message that ends with the batch, and is not written yet.
+#[derive(Debug)]
+pub(super) struct Finishing {
+    queue: QueueId,
+    group: Option<GroupId>,
+    outcome: Outcome,
+    seq: Seq,
+    /// Its deliveries are at least so many. A dead letter that has waited for room has no lease that could say.
+    attempts: u32,
+    /// The reason of its dead letter.
+    reason: &'static str,
+    error: Box<str>,
+    result: Option<(Bytes, u32)>,
+}
+
+impl Finishing {
+    fn new(queue: QueueId, group: Option<GroupId>, seq: Seq, outcome: Outcome, error: &str) -> Finishing {
+        Finishing { queue, group, outcome, seq, attempts: 0, reason: "", error: truncated(error).into(), result: None }
+    }
+
+    pub(super) fn of_dead_letter(dead_letter: &DeadLetter) -> Finishing {
+        let DeadLetter { queue, group, seq, reason, error, attempts, .. } = dead_letter;
+        Finishing { attempts: *attempts, reason: reason.word(), ..Finishing::new(*queue, *group, *seq, Outcome::DeadLettered, error) }
+    }
+
+    /// About what it takes in the batch besides its message.
+    pub(super) fn bytes(&self) -> usize {
+        BATCH_ITEM_BYTES + self.error.len() + self.result.as_ref().map_or(0, |(result, _)| result.len())
+    }
+
+    /// Endings with the same key share an entry.
+    fn key(&self) -> (QueueId, Option<GroupId>, Outcome) {
+        (self.queue, self.group, self.outcome)
+    }
+}
+
+/// The records of one entry.
+#[derive(Default)]
+pub(super) struct Drafts {
+    /// The queue keeps records, and the disk has room for them.
+    are_wanted: bool,
+    stored: Vec<u8>,
+    /// For each message its properties, and where its record is. An empty range: it gets none.
+    records: Vec<(Properties, Range<usize>)>,
+}
+
+impl Drafts {
+    /// About what they take in the batch.
+    pub(super) fn bytes(&self) -> usize {
+        self.stored.len() + self.records.len() * BATCH_ITEM_BYTES
+    }
+
+    /// The items of the entry.
+    pub(super) fn items(&self) -> impl Iterator<Item = (ItemHead, &[u8])> {
+        self.records.iter().map(|(properties, range)| {
+            let size = u32::try_from(range.len()).expect("a record is small");
+            (ItemHead { size, properties: *properties, due: 0, dedup: None }, &self.stored[range.clone()])
+        })
+    }
+}
+
+impl Shard {
+    /// Adds a proposal that is no dead letter to the batch. An ending whose outcome matters waits there for [`Shard::write_endings`].
+    #[inline]
+    pub(super) fn propose_to_log(&mut self, now: Millis, proposal: Proposal, remarks: Remarks<'_>) {
+        match proposal {
+            Proposal::Settle { group: GroupKey { queue, group }, seq, ending } if self.state.needs_outcome(queue, seq) => {
+                let (outcome, error) = match ending {
+                    Ending::Acked => (Outcome::Acked, ""),
+                    Ending::Expired => (Outcome::Expired, EXPIRED),
+                    Ending::Dropped | Ending::MadeRoom => (Outcome::Dropped, remarks.error),
+                };
+                let result = remarks.result.filter(|_| outcome == Outcome::Acked);
+                self.log.push_finishing(Finishing { result, ..Finishing::new(queue, Some(group), seq, outcome, error) });
+            }
+            Proposal::Remove { queue, seqs, ending: Ending::Expired } if seqs.iter().any(|seq| self.state.needs_outcome(queue, *seq)) => {
+                for seq in seqs {
+                    self.log.push_finishing(Finishing::new(queue, None, seq, Outcome::Expired, EXPIRED));
+                }
+            }
+            other => self.log.propose(now, other),
+        }
+    }
+
+    /// Writes the endings that were proposed into the batch. Their leases last until it is applied, so they still name their consumers.
+    pub(super) fn write_endings(&mut self) -> Result<(), Fault> {
+        let mut all = self.log.take_finishing();
+        all.sort_by_key(Finishing::key);
+        for alike in all.chunk_by(|one, next| one.key() == next.key()) {
+            let (queue, group, outcome) = alike[0].key();
+            let mut rest = alike.iter().peekable();
+            while rest.peek().is_some() {
+                let (now, mut drafts, mut seqs) = (self.clock.now(), self.begin_drafts(queue), Vec::new());
+                while seqs.len() < MESSAGES_PER_ENTRY_MAX
+                    && drafts.bytes() < MOVED_BYTES
+                    && let Some(finishing) = rest.next()
+                {
+                    self.draft_record(now, finishing, &mut drafts);
+                    seqs.push(finishing.seq);
+                }
+                self.make_room(drafts.bytes())?;
+                self.log.push_finished(now, Endings { queue, group, outcome, seqs }, Vec::new(), &drafts);
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins the records of an entry. They stop when publishes do, so that acks still free a full disk.
+    pub(super) fn begin_drafts(&self, queue: QueueId) -> Drafts {
+        let are_wanted = self.state.queue(queue).is_some_and(Queue::keeps_records) && self.has_room_for(Write::Publish);
+        Drafts { are_wanted, ..Drafts::default() }
+    }
+
+    /// Adds the record of a message, or counts that it gets none.
+    pub(super) fn draft_record(&mut self, now: Millis, finishing: &Finishing, drafts: &mut Drafts) {
+        let start = drafts.stored.len();
+        let properties = if drafts.are_wanted { self.encode_record(now, finishing, &mut drafts.stored) } else { None };
+        if properties.is_none() {
+            self.count_missed_record(finishing.queue, finishing.seq);
+        }
+        if drafts.are_wanted {
+            drafts.records.push((properties.unwrap_or(Properties::PLAIN), start..drafts.stored.len()));
+        }
+    }
+
+    /// Counts a message that ends without a record, if its queue keeps records and still has the message.
+    pub(super) fn count_missed_record(&mut self, queue: QueueId, seq: Seq) {
+        if self.state.queue(queue).is_some_and(|queue| queue.keeps_records() && queue.messages().has(seq)) {
+            self.parts.metrics.records_missed.add(1);
+            self.activities.of(queue).records_missed += 1;
+        }
+    }
+
+    /// Appends a record, and returns its properties. `None`: the message is gone, or cannot be read.
+    fn encode_record(&mut self, now: Millis, finishing: &Finishing, out: &mut Vec<u8>) -> Option<Properties> {
+        let Finishing { queue: id, group, outcome, seq, attempts, reason, ref error, ref result } = *finishing;
+        let queue = self.state.queue(id)?;
+        let facts = queue.messages().get(seq)?;
+        let group = group.and_then(|group| queue.groups().get(&group));
+        let key = group.map(|group| GroupKey { queue: id, group: group.id });
+        let holding = key.and_then(|key| self.leader.dispatch.holding(key, seq));
+        let failed = key.map(|key| self.leader.admin.failed_attempts.of(key, seq)).unwrap_or_default();
+        let ended_before = || group.and_then(|group| group.attempts().get(&seq)).map_or(0, |attempt| attempt.ended);
+        let record = Record {
+            seq,
+            group: group.map_or("", |group| group.name.as_str()),
+            outcome,
+            ended_at: self.clock.wall_at(now),
+            delivered_at: holding.map_or(0, |holding| self.clock.wall_at(holding.since)),
+            consumer: match &holding {
+                Some(holding) => self.leader.admin.holder_name(&self.sessions, holding),
+                None => failed.last().map_or("", |last| last.consumer.as_str()),
+            },
+            attempts: holding.map_or_else(ended_before, |holding| holding.attempt).max(attempts),
+            reason,
+            error,
+            failures: failed
+                .iter()
+                .map(|it| Failure { attempt: it.attempt, at: it.at_ms, consumer: &it.consumer, how: &it.how, error: &it.error })
+                .collect(),
+            result: result.as_ref().map(|(bytes, version)| (&bytes[..], *version)),
+            left_out_bytes: None,
+        };
+        self.payloads.if_sound(id, seq, |stored| record.encode(stored, out))?;
+        Some(facts.properties.of_record())
+    }
+}
