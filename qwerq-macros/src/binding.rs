@@ -61,3 +61,20 @@ pub(crate) fn assert_queue(rust: &Type, queue: &str) -> TokenStream {
         };
     }
 }
+
+/// Whether a consumer that returns `output` returns results, as a constant. It refuses other types than the contract's, `()` and `Raw`.
+pub(crate) fn returns_results(output: &Type, contract: &LockedContract, result_type: &str) -> TokenStream {
+    let before = format!("a handler of queue `{}` returns {}; this one returns ", contract.queue, contract.versioned(result_type));
+    quote_spanned! {output.span()=> {
+        const NAME: &str = <#output as ::qwerq::__private::Processed>::NAME;
+        const PARTS: &[&str] = &[#before, NAME];
+        const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
+        const RETURNS: bool = ::qwerq::__private::is_same(NAME, #result_type) || ::qwerq::__private::is_same(NAME, "");
+        const _: () = {
+            if !RETURNS && !::qwerq::__private::is_same(NAME, "google.protobuf.Empty") {
+                ::core::panic!("{}", ::qwerq::__private::text(TEXT));
+            }
+        };
+        RETURNS
+    }}
+}

@@ -35,7 +35,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     };
     let locked = match &options.queue {
         Some(queue) if !signature.is_raw() => contract(queue, options.schema.as_ref(), &signature, &mut mistakes),
-        _ => Locked::default(),
+        _ => Locked { returns_results: signature.returns_raw().then(|| quote!(true)), ..Locked::default() },
     };
     let (worker, assertions) = (worker(&function, &options, &signature, &locked), &locked.assertions);
     let named = options.group.as_ref().zip(options.queue.as_ref());
@@ -50,6 +50,8 @@ struct Locked {
     call: TokenStream,
     /// Has the compiler compare the message with the contract.
     assertions: TokenStream,
+    /// Whether its acks have what it returns, as a constant; `None`: it returns `Result<(), E>`.
+    returns_results: Option<TokenStream>,
 }
 
 fn contract(queue: &LitStr, schema: Option<&LitStr>, signature: &Signature, mistakes: &mut Mistakes) -> Locked {
@@ -62,14 +64,16 @@ fn contract(queue: &LitStr, schema: Option<&LitStr>, signature: &Signature, mist
     let source = name.strip_suffix(DLQ_SUFFIX);
     let typed = source.map_or_else(|| queue.clone(), |source| LitStr::new(source, queue.span()));
     let Some(contract) = mistakes.keep(lock.contract(&typed)) else {
-        return Locked { call: TokenStream::new(), assertions: tracked };
+        return Locked { assertions: tracked, ..Locked::default() };
     };
     let message = &signature.message;
     let queue_assertion = binding::assert_queue(message, &contract.queue);
     let type_assertion = binding::assert_message_type(message, contract, "holds", &contract.message_type);
     let info = binding::consumer_info(contract, message);
     let call = if source.is_some() { TokenStream::new() } else { quote!(.contract(#info)) };
-    Locked { call, assertions: quote!(#tracked #queue_assertion #type_assertion) }
+    let result_type = contract.result_type.as_ref().filter(|_| source.is_none());
+    let returns_results = result_type.map(|result_type| binding::returns_results(&signature.output, contract, result_type));
+    Locked { call, assertions: quote!(#tracked #queue_assertion #type_assertion), returns_results }
 }
 
 fn worker(function: &ItemFn, options: &Options, signature: &Signature, locked: &Locked) -> TokenStream {
@@ -91,7 +95,15 @@ fn worker(function: &ItemFn, options: &Options, signature: &Signature, locked: &
     let decode = quote_spanned!(message.span()=> <#message as ::qwerq::worker::Body>::from_payload);
     let make: Vec<TokenStream> = others.iter().map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::from_ctx)).collect();
     let check: Vec<TokenStream> = others.iter().map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check)).collect();
-    let returned = quote_spanned!(output.span()=> <#output as ::qwerq::__private::Returned>::into_result(#name(#(#arguments),*).await));
+    // With the span of the parameter, which code at the user's span may not see.
+    let ctx = quote!(ctx);
+    let returned = match locked.returns_results {
+        Some(_) => {
+            quote_spanned!(output.span()=> <#output as ::qwerq::__private::Processed>::into_result(#name(#(#arguments),*).await, &#ctx))
+        }
+        None => quote_spanned!(output.span()=> <#output as ::qwerq::__private::Returned>::into_result(#name(#(#arguments),*).await)),
+    };
+    let results = locked.returns_results.as_ref().map(|returns| quote!(.returns_results(#returns)));
     // On the type that is returned, since it is its error that must have a text.
     let failure = quote_spanned!(output.span()=> (&error).failure_kind());
 
@@ -137,7 +149,7 @@ fn worker(function: &ItemFn, options: &Options, signature: &Signature, locked: &
                         }
                     })
                 }
-                ::qwerq::worker::Worker::new(::core::concat!(::core::module_path!(), "::", #path), #queue, check, handle) #contract #options
+                ::qwerq::worker::Worker::new(::core::concat!(::core::module_path!(), "::", #path), #queue, check, handle) #contract #options #results
             }
         }
     }

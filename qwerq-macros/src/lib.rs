@@ -52,6 +52,7 @@ use proc_macro::TokenStream;
 /// - `message = ".."`: the message type, compared with the lock's; may be left out.
 /// - `subset`: fields may be left out, for a consumer that does not read them. `READS` lists those that are there.
 /// - `reply = Quote`: of a queue that is called, the type of the reply; implements `qwerq::CallContract`.
+/// - `result = Report`: of a queue whose handlers return a result, its type; implements `qwerq::ResultContract`.
 /// - `schema = "path"`: the lock, or its folder, relative to the folder of Cargo.toml.
 ///
 /// On fields: `#[qwerq(name = "total")]` when the contract calls it so, `#[qwerq(unchecked)]` to take the type inside on trust.
@@ -95,7 +96,8 @@ pub fn contracts(arguments: TokenStream) -> TokenStream {
 /// Makes a worker of an async function: `#[qwerq::consumer("orders.created", group = "billing", concurrency = 8)]`.
 ///
 /// The function stays one that can be called. `App::worker` runs it: `Ok(())` acknowledges the message, an error has it delivered again
-/// after the queue's backoff (unless the error says otherwise, see `IntoFailure`), and so does a panic.
+/// after the queue's backoff (unless the error says otherwise, see `IntoFailure`), and so does a panic. If the contract has a result type,
+/// the function may return `Result<ThatType, E>`; the ack then has the result.
 ///
 /// The first argument is the message: a struct that `#[qwerq::queue]` binds, a generated message, or `Raw` for the bytes. After it come, in
 /// any order, `Ctx`, `State<T>`, `Headers`, and types that implement `FromCtx`.

@@ -54,6 +54,7 @@ pub(crate) struct LockedContract {
     pub(crate) version: u32,
     pub(crate) message_type: String,
     pub(crate) reply_type: Option<String>,
+    pub(crate) result_type: Option<String>,
     pub(crate) fingerprint: [u8; 32],
     /// Where its files lie in `Lock::files`.
     files: Vec<usize>,
@@ -186,6 +187,7 @@ impl Lock {
                 version: locked.version,
                 message_type: locked.message_type,
                 reply_type: locked.reply_type,
+                result_type: locked.result_type,
                 fingerprint: locked.fingerprint,
             })
         });

@@ -16,7 +16,7 @@ use crate::mistakes::Mistakes;
 /// `#[qwerq::queue("orders.created", message = "shop.v1.Order")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut mistakes = Mistakes::default();
-    let arguments = Arguments::read(arguments, (&["message", "schema"], &["reply"], &["subset"]), &mut mistakes);
+    let arguments = Arguments::read(arguments, (&["message", "schema"], &["reply", "result"], &["subset"]), &mut mistakes);
     let Some(item) = mistakes.item::<ItemStruct>(&item, "#[qwerq::queue] belongs on a struct") else {
         return quote!(#item #mistakes);
     };
@@ -40,8 +40,9 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         .then(|| quote!(const READS: ::core::option::Option<&'static [&'static str]> = ::core::option::Option::Some(#ident::READS);));
     let contract_impl = contract_impl(&ident, queue, contract, &message_type, reads);
     let call = arguments.path("reply").map(|reply| call_impl(&ident, reply, contract, &mut mistakes));
+    let result = arguments.path("result").map(|result| result_impl(&ident, result, contract, &mut mistakes));
     let tracked = lock.as_ref().map(|lock| lock.tracked());
-    quote!(#bound #contract_impl #call #tracked #mistakes)
+    quote!(#bound #contract_impl #call #result #tracked #mistakes)
 }
 
 fn contract_impl(
@@ -87,6 +88,25 @@ fn call_impl(ident: &syn::Ident, reply: &syn::Path, contract: Option<&LockedCont
         impl ::qwerq::CallContract for #ident {
             const REPLY_TYPE: &'static str = #reply_type;
             type Reply = #reply;
+        }
+        #assertion
+    }
+}
+
+/// The result's type, of a queue whose handlers return one.
+fn result_impl(ident: &syn::Ident, result: &syn::Path, contract: Option<&LockedContract>, mistakes: &mut Mistakes) -> TokenStream {
+    let Some(contract) = contract else { return TokenStream::new() };
+    let said = contract.versioned(&format!("queue `{}`", contract.queue));
+    let Some(result_type) = &contract.result_type else {
+        mistakes.on(result, format!("{said} has no result type: add `result` to its contract, and run `qwer-q gen`"));
+        return TokenStream::new();
+    };
+    let assertion = assertion::is_message(result, result_type, &format!("a handler of {said} returns {result_type}"));
+    quote! {
+        #[automatically_derived]
+        impl ::qwerq::ResultContract for #ident {
+            const RESULT_TYPE: &'static str = #result_type;
+            type Result = #result;
         }
         #assertion
     }

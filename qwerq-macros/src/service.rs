@@ -16,6 +16,7 @@ use crate::mistakes::Mistakes;
 use crate::name;
 
 use method::Method;
+pub(crate) use method::ok_type;
 
 pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let mut mistakes = Mistakes::default();

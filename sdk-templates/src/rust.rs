@@ -90,6 +90,8 @@ pub struct QueueMember {
     pub reply_type_constant: Vec<String>,
     /// `type Reply = ...;`.
     pub reply: Vec<String>,
+    /// `const RESULT_TYPE: ...;` and `type Result = ...;`; empty where handlers return no result.
+    pub result: Vec<String>,
 }
 
 /// A service: one member that calls its rpcs.

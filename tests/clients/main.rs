@@ -20,6 +20,8 @@ mod python_web;
 mod rust;
 // Rust: the crate that programs depend on.
 mod rust_crate;
+// Rust: status, progress, results, unique keys and parts.
+mod rust_results;
 // Rust: a worker that survives all of that.
 mod rust_worker;
 // A trace from an HTTP request over a publish to the handler.

@@ -104,6 +104,7 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
     let compiled = fs::read_to_string(root().join("sdk-templates/rust/runtime/tests/page.rs")).expect("the test is there");
     // The page's reader has the lock above, the test has it elsewhere, and modules that see each other.
     let compiled = compiled.replace(", schema = \"tests/contracts\"", "").replace("schema = \"tests/contracts\"", "");
+    let compiled = compiled.replace(", schema = \"tests/reports\"", "");
     let lines: Vec<String> = compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
     let mut compared = 0;
     for block in Page::read("docs/rust.md").code("rust") {

@@ -4,6 +4,7 @@
 use syn::{FnArg, ItemFn, ReturnType, Safety, Type};
 
 use crate::mistakes::{Mistakes, code};
+use crate::service::ok_type;
 
 /// Arguments at most; as many as `ConsumerFn` of the crate `qwerq` is implemented for.
 const ARGUMENTS_MAX: usize = 8;
@@ -87,6 +88,11 @@ impl Signature {
     /// Whether the message is taken as bytes, so that no contract speaks of its type.
     pub(crate) fn is_raw(&self) -> bool {
         last_segment(&self.message).is_some_and(|name| name == "Raw")
+    }
+
+    /// Whether it returns `Result<Raw, E>`.
+    pub(crate) fn returns_raw(&self) -> bool {
+        ok_type(&self.output).and_then(|result| last_segment(&result)).is_some_and(|name| name == "Raw")
     }
 }
 

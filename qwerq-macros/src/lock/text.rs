@@ -28,6 +28,7 @@ pub(crate) struct Locked {
     pub(crate) version: u32,
     pub(crate) message_type: String,
     pub(crate) reply_type: Option<String>,
+    pub(crate) result_type: Option<String>,
     pub(crate) fingerprint: [u8; 32],
     pub(crate) files: Vec<String>,
 }
@@ -146,6 +147,7 @@ impl Table {
             version: version.parse().map_err(|_| format!("queue {queue}: {version} is no version"))?,
             message_type: self.text("message_type")?,
             reply_type: self.keys.contains_key("reply_type").then(|| self.text("reply_type")).transpose()?,
+            result_type: self.keys.contains_key("result_type").then(|| self.text("result_type")).transpose()?,
             fingerprint: unhex(&digits).ok_or_else(|| format!("queue {queue}: its fingerprint is not 64 hexadecimal digits"))?,
             files: self.list("files")?,
             queue,

@@ -87,7 +87,7 @@ fn argument(input: &FnArg) -> Option<(Pat, Type)> {
 }
 
 /// `Quote` of `Result<Quote, Status>`.
-fn ok_type(output: &Type) -> Option<Type> {
+pub(crate) fn ok_type(output: &Type) -> Option<Type> {
     let Type::Path(path) = output else { return None };
     let PathArguments::AngleBracketed(arguments) = &path.path.segments.last()?.arguments else { return None };
     match arguments.args.first()? {

@@ -112,22 +112,24 @@ fn view_with(
             None => format!("*{}", of.ident.name),
         }
     };
-    let types: Vec<(String, Option<String>)> =
-        contracts.iter().map(|contract| (go_type(&contract.message_type), contract.reply_type.as_deref().map(&mut go_type))).collect();
+    // The message, and the reply or the result.
+    let types = contracts.iter().map(|contract| {
+        let answer = contract.reply_type.as_deref().or(contract.result_type.as_deref());
+        (go_type(&contract.message_type), answer.map(&mut go_type))
+    });
+    let types: Vec<(String, Option<String>)> = types.collect();
     let (mut members, mut values, mut contract_variables) = (Vec::new(), Vec::new(), Vec::new());
-    for (Member { contract, words }, (message, reply)) in model.members.iter().zip(&types) {
+    for (Member { contract, words }, (message, answer)) in model.members.iter().zip(&types) {
         let member = member_name(words);
         let queue = &contract.queue;
-        let (kind, types) = match reply {
-            None => ("Queue", message.clone()),
-            Some(reply) => ("Service", format!("{message}, {reply}")),
+        let carried = &contract.message_type;
+        let (kind, doc) = match (&contract.reply_type, &contract.result_type) {
+            (Some(reply), _) => ("Service", format!("is called with {carried} and replies with {reply}")),
+            (None, Some(result)) => ("ResultQueue", format!("carries {carried} and has results of {result}")),
+            (None, None) => ("Queue", format!("carries {carried}")),
         };
-        members.push(match &contract.reply_type {
-            None => format!("// {member} is queue {queue}, which carries {}.", contract.message_type),
-            Some(reply) => {
-                format!("// {member} is queue {queue}, which is called with {} and replies with {reply}.", contract.message_type)
-            }
-        });
+        let types = answer.as_ref().map_or_else(|| message.clone(), |answer| format!("{message}, {answer}"));
+        members.push(format!("// {member} is queue {queue}, which {doc}."));
         members.push(format!("{member} *{RUNTIME}.{kind}[{types}]"));
         let variable = contract_variable(words);
         let value = format!("{RUNTIME}.New{kind}[{types}](client, &{variable}),");
@@ -191,6 +193,7 @@ fn member_name(words: &str) -> String {
 fn contract_fields(contract: &QueueContract) -> Vec<String> {
     let mut fields = vec![("Queue", names::quote(&contract.queue)), ("MessageType", names::quote(&contract.message_type))];
     fields.extend(contract.reply_type.as_ref().map(|reply| ("ReplyType", names::quote(reply))));
+    fields.extend(contract.result_type.as_ref().map(|result| ("ResultType", names::quote(result))));
     if contract.version != 0 {
         fields.push(("Version", contract.version.to_string()));
     }

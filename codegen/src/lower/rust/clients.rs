@@ -20,22 +20,24 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
     };
     let groups = groups(model, &|full_name: &str| path(full_name, "super::"));
     let members = model.members.iter().map(|Member { contract, words }| {
-        let handle = match &contract.reply_type {
-            None => ("::qwerq::Queue", vec![path(&contract.message_type, "super::")]),
-            Some(reply) => ("::qwerq::Service", vec![path(&contract.message_type, "super::"), path(reply, "super::")]),
+        let (queue, message) = (&contract.queue, &contract.message_type);
+        let (handle, open, doc) = match (&contract.reply_type, &contract.result_type) {
+            (Some(reply), _) => ("::qwerq::Service", "service", format!("is called with `{message}` and replies with `{reply}`")),
+            (None, Some(result)) => ("::qwerq::ResultQueue", "result_queue", format!("carries `{message}` and has results of `{result}`")),
+            (None, None) => ("::qwerq::Queue", "queue", format!("carries `{message}`")),
+        };
+        let doc = format!("Queue `{queue}`, which {doc}.");
+        let types = std::iter::once(message).chain(contract.reply_type.as_ref().or(contract.result_type.as_ref()));
+        let types: Vec<String> = types.map(|name| path(name, "super::")).collect();
+        let result = |result: &String| {
+            let name = assignment("const RESULT_TYPE: &'static str", &format!("{result:?}"));
+            [name, assignment("type Result", &path(result, "super::super::"))].concat()
         };
         let method = ident::snake(words);
         let contract_name = ident::camel(words);
-        let open = if contract.reply_type.is_some() { "service" } else { "queue" };
-        let doc = match &contract.reply_type {
-            None => format!("Queue `{}`, which carries `{}`.", contract.queue, contract.message_type),
-            Some(reply) => {
-                format!("Queue `{}`, which is called with `{}` and replies with `{reply}`.", contract.queue, contract.message_type)
-            }
-        };
         QueueMember {
             doc,
-            signature: signature(&method, handle.0, &handle.1),
+            signature: signature(&method, handle, &types),
             body: body(open, &contract_name),
             contract: contract_name,
             queue: contract.queue.clone(),
@@ -51,6 +53,7 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
                 .map(|reply| assignment("const REPLY_TYPE: &'static str", &format!("{reply:?}")))
                 .unwrap_or_default(),
             reply: contract.reply_type.as_ref().map(|reply| assignment("type Reply", &path(reply, "super::super::"))).unwrap_or_default(),
+            result: contract.result_type.as_ref().map(result).unwrap_or_default(),
         }
     });
     let members = members.collect();

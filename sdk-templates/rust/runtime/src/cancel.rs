@@ -39,11 +39,7 @@ impl Client {
     }
 
     async fn cancel_delayed(&self, request: wire::CancelDelayed) -> Result<bool, Error> {
-        // The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
-        for mut batches in self.shared().unanswered_publishes(&request.queue) {
-            // No value ever comes, so this returns when the last batch is gone.
-            let _ = batches.changed().await;
-        }
+        self.after_earlier_publishes(&request.queue).await;
         Ok(self.ask(op::CancelDelayed, &request).await?.removed)
     }
 }

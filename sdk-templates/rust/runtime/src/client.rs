@@ -183,19 +183,13 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...), [`Error::Disconnected`], [`Error::Closed`].
     pub async fn consume(&self, queue: &str, options: ConsumeOptions) -> Result<Subscription, Error> {
-        self.consume_reading(queue, options, None, false).await
+        self.consume_reading(queue, options, None).await
     }
 
-    /// The same for a consumer that reads some fields only, or whose prefetch is `adaptive`.
-    pub(crate) async fn consume_reading(
-        &self,
-        queue: &str,
-        options: ConsumeOptions,
-        reads: Reads,
-        adaptive: bool,
-    ) -> Result<Subscription, Error> {
+    /// The same for a consumer that reads some fields only.
+    pub(crate) async fn consume_reading(&self, queue: &str, options: ConsumeOptions, reads: Reads) -> Result<Subscription, Error> {
         let buffer: Arc<SubscriptionBuffer<Delivery>> = Arc::new(SubscriptionBuffer::new(self.next_subscription(), queue.into()));
-        Subscription::open(self, buffer, options, reads, adaptive).await
+        Subscription::open(self, buffer, options, reads, false).await
     }
 
     /// Pulls up to `max` messages, waiting up to `wait` for the first one. What arrives after the future was dropped goes back.
@@ -289,6 +283,15 @@ impl Client {
             Ok(Err(Error::Closed)) => self.shared().closed().await,
             Ok(Err(error)) => Err(error),
             Err(_) => Err(Error::Disconnected { maybe_stored: true }),
+        }
+    }
+
+    /// Waits for the results of what this client has submitted to the queue, so that a request overtakes no publish.
+    pub(crate) async fn after_earlier_publishes(&self, queue: &str) {
+        // The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
+        for mut batches in self.shared().unanswered_publishes(queue) {
+            // No value ever comes, so this returns when the last batch is gone.
+            let _ = batches.changed().await;
         }
     }
 

@@ -28,6 +28,14 @@ pub trait CallContract: Contract {
     type Reply: prost::Message + Default + 'static;
 }
 
+/// The contract of a queue whose handlers return a result.
+pub trait ResultContract: Contract {
+    /// The full protobuf name of the result type.
+    const RESULT_TYPE: &'static str;
+    /// The Rust type of the result.
+    type Result: prost::Message + Default + 'static;
+}
+
 /// A [`Contract`]'s constants as a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::id::MessageId;
 use crate::lease::{Lease, Taken};
 use crate::message::Headers;
+use crate::progress::Progress;
 pub use crate::settlement::{LeaseId, Settlement};
 use crate::wire_time::from_epoch_millis;
 
@@ -203,6 +204,15 @@ impl Delivery {
             Some(lease) => lease.extend(length)?.wait().await,
             None => Ok(()),
         }
+    }
+
+    /// Says how far the work is, for [`Client::message_status`](crate::Client::message_status). Call it as often as you like: the newest
+    /// report leaves within 250 ms. It is not stored, and it changes nothing after the lease has ended.
+    ///
+    /// # Errors
+    /// `unsupported` if the broker is too old.
+    pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
+        self.lease.as_ref().map_or(Ok(()), |lease| lease.progress(Progress::new(percent, text)))
     }
 }
 

@@ -1,7 +1,10 @@
-//! The lane, priority and delay key of a publish. They need the feature `flow-control`; `feature.rs` says how it is checked.
+//! The newer options of a publish. They need the feature `flow-control` or `0.1.1`; `feature.rs` says how that is checked.
+
+use std::time::Duration;
 
 use bytes::Bytes;
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX};
+use qwerq_proto::parts::PARTS_MAX;
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, UNIQUE_KEY_BYTES_MAX, wire};
 
 use crate::error::Error;
 
@@ -13,6 +16,10 @@ pub(crate) struct FlowOptions {
     pub(crate) delay_key: Option<String>,
     /// Empty: none.
     pub(crate) attachment: Bytes,
+    pub(crate) max_delay: Option<Duration>,
+    pub(crate) unique_key: Option<String>,
+    pub(crate) parts: Option<wire::Parts>,
+    pub(crate) part: Option<wire::Part>,
 }
 
 impl FlowOptions {
@@ -22,12 +29,28 @@ impl FlowOptions {
         is_set(&self.lane) || is_set(&self.delay_key) || self.priority.is_some_and(|priority| priority != PRIORITY_DEFAULT)
     }
 
+    /// The same for the feature `0.1.1`.
+    pub(crate) fn need_0_1_1(&self) -> bool {
+        self.has_unique_key() || self.max_delay.is_some() || self.parts.is_some() || self.part.is_some()
+    }
+
+    fn has_unique_key(&self) -> bool {
+        self.unique_key.as_ref().is_some_and(|key| !key.is_empty())
+    }
+
     /// Refuses what no broker takes.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if let Some(priority) = self.priority.filter(|priority| *priority > PRIORITY_MAX) {
             let text = format!("the priority is {priority}; use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first");
             return Err(Error::local(ErrorCode::InvalidArgument, text));
         }
+        if let Some(count) = self.parts.as_ref().map(|parts| parts.count).filter(|count| *count > PARTS_MAX) {
+            return Err(Error::local(ErrorCode::InvalidArgument, format!("the set has {count} parts; use at most {PARTS_MAX}")));
+        }
+        if self.has_unique_key() && (self.parts.is_some() || self.part.is_some()) {
+            return Err(Error::local(ErrorCode::InvalidArgument, "a unique key cannot go with parts; use an idempotency key"));
+        }
+        check_length("unique key", self.unique_key.as_deref().unwrap_or_default(), UNIQUE_KEY_BYTES_MAX)?;
         check_length("lane", self.lane.as_deref().unwrap_or_default(), LANE_BYTES_MAX)?;
         check_length("delay key", self.delay_key.as_deref().unwrap_or_default(), DELAY_KEY_BYTES_MAX)
     }
@@ -37,6 +60,10 @@ impl FlowOptions {
         self.lane = self.lane.take().or_else(|| common.lane.clone());
         self.priority = self.priority.or(common.priority);
         self.delay_key = self.delay_key.take().or_else(|| common.delay_key.clone());
+        self.max_delay = self.max_delay.or(common.max_delay);
+        self.unique_key = self.unique_key.take().or_else(|| common.unique_key.clone());
+        self.parts = self.parts.take().or_else(|| common.parts.clone());
+        self.part = self.part.take().or_else(|| common.part.clone());
     }
 }
 

@@ -13,7 +13,9 @@ use tokio::time::Instant;
 use crate::delivery::Delivery;
 use crate::delivery_decoder::{Arrival, Fetched};
 use crate::error::Error;
+use crate::feature;
 use crate::outcome::Outcome;
+use crate::progress::{Progress, Reports};
 use crate::settlement::{LeaseId, NOTE_LEASES_MAX, Note, Say, Settlement};
 use crate::unpoisoned::Unpoisoned;
 use crate::wake_up::WakeUp;
@@ -65,6 +67,8 @@ pub(crate) struct Leases {
     max_lease: Duration,
     /// Messages that the program has, over all connections.
     messages_held: Arc<AtomicUsize>,
+    /// The connection's broker takes progress and results.
+    has_0_1_1: bool,
     state: Unpoisoned<State>,
 }
 
@@ -79,6 +83,7 @@ struct State {
     /// The slots that are held, by their leases. Most programs settle deliveries, so it is made when the first lease is settled by its id.
     by_id: Option<HashMap<LeaseId, u32>>,
     notes: Vec<Note>,
+    reports: Reports,
     /// Renewed leases whose deliveries live.
     held: usize,
     /// Leases ever granted.
@@ -232,14 +237,39 @@ impl Lease {
         self.settle_saying(Say::Settle(settlement))
     }
 
-    /// The same for a settlement that may have a stack.
+    /// The same for a settlement that may have a stack or a result.
     pub(crate) fn settle_saying(self, say: Say) -> bool {
-        self.end(say, false).is_ok()
+        // The client logs the refusal of a result, so it asks for the answer.
+        let confirm = matches!(say, Say::Result(_));
+        self.end(say, confirm).is_ok()
     }
 
     /// Settles; the confirmation says when it is durable.
     pub(crate) fn settle_confirmed(self, settlement: Settlement) -> Result<Confirmation, Error> {
-        self.end(Say::Settle(settlement), true).map(|confirmation| confirmation.expect("asked for"))
+        self.say_confirmed(Say::Settle(settlement))
+    }
+
+    /// The same for a settlement that may have a result.
+    pub(crate) fn say_confirmed(self, say: Say) -> Result<Confirmation, Error> {
+        self.end(say, true).map(|confirmation| confirmation.expect("asked for"))
+    }
+
+    /// Whether the broker that granted it takes progress and results.
+    pub(crate) fn has_0_1_1(&self) -> bool {
+        self.leases.has_0_1_1
+    }
+
+    /// Reports progress, unless the lease has ended.
+    pub(crate) fn progress(&self, progress: Progress) -> Result<(), Error> {
+        if !self.has_0_1_1() {
+            return Err(feature::unsupported("progress", false));
+        }
+        let mut state = self.leases.state.lock();
+        if !state.is_lost(self.slot) && state.reports.set(self.lease, progress) {
+            drop(state);
+            self.leases.wake_up.wake();
+        }
+        Ok(())
     }
 
     /// Makes the lease end `length` from now, and every renewal as long; zero is the length that it was granted for.
@@ -291,8 +321,8 @@ impl Drop for Lease {
 }
 
 impl Leases {
-    pub(crate) fn new(wake_up: Arc<WakeUp>, max_lease: Duration, messages_held: Arc<AtomicUsize>) -> Leases {
-        Leases { wake_up, max_lease, messages_held, state: Unpoisoned::default() }
+    pub(crate) fn new(wake_up: Arc<WakeUp>, max_lease: Duration, messages_held: Arc<AtomicUsize>, has_0_1_1: bool) -> Leases {
+        Leases { wake_up, max_lease, messages_held, has_0_1_1, state: Unpoisoned::default() }
     }
 
     /// Takes down the leases of messages that have just arrived, and makes deliveries of them. A message without a lease (of a reader
@@ -347,9 +377,12 @@ impl Leases {
         self.state.lock().notes.iter().any(|note| note.say.settlement().is_some())
     }
 
-    /// What has been written down since the last time.
+    /// What has been written down since the last time, and the progress that is due.
     pub(crate) fn take_notes(&self) -> Vec<Note> {
-        std::mem::take(&mut self.state.lock().notes)
+        let mut state = self.state.lock();
+        let mut notes = std::mem::take(&mut state.notes);
+        state.reports.write_due(&mut notes);
+        notes
     }
 
     /// Leases that somebody still holds and that end with the connection.
@@ -357,9 +390,10 @@ impl Leases {
         self.state.lock().held
     }
 
-    /// When the next sweep is due; `None` without leases to look after.
-    pub(crate) fn sweep_due(&self) -> Option<Instant> {
-        self.state.lock().sweep_due
+    /// When the next sweep or the next progress is due; `None` without leases to look after.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        let state = self.state.lock();
+        state.reports.due().map_or(state.sweep_due, |report| earlier(state.sweep_due, report))
     }
 
     /// Writes down the renewals that are due at `now`, and forgets dropped leases that have run out. Returns the subscriptions of other leases
@@ -558,6 +592,7 @@ impl State {
     fn let_end(&mut self, slot: u32) {
         let Slot::Held(held) = &self.slots[slot as usize] else { return };
         self.held -= usize::from(held.is_in_use());
+        self.reports.forget(&held.lease);
         if let Some(by_id) = &mut self.by_id {
             by_id.remove(&held.lease);
         }
@@ -667,7 +702,8 @@ impl State {
     }
 
     fn write(&mut self, say: Say, lease: LeaseId, confirm: bool) -> Option<Confirmation> {
-        let fits = |note: &Note| note.say == say && note.outcome.is_some() == confirm && note.leases.len() < NOTE_LEASES_MAX;
+        let leases_max = if matches!(say, Say::Result(_)) { 1 } else { NOTE_LEASES_MAX };
+        let fits = |note: &Note| note.leases.len() < leases_max && note.say == say && note.outcome.is_some() == confirm;
         // A confirmation also says that what was said before it has arrived, so it never joins an earlier note.
         let position = match confirm {
             true => self.notes.len().checked_sub(1).filter(|last| fits(&self.notes[*last])),

@@ -28,6 +28,8 @@
 //!   ([`Client::serve`], [`Service::serve`]) gets each call once; one whose deadline has passed does not reach a handler any more.
 //!   Without a subscription: [`Client::fetch`] pulls, and a detached lease outlives its connection ([`Client::settle_leases`]). A reader
 //!   without a group (of a stream, or [`ConsumeOptions::tail`]) gets deliveries without leases; settling one of these does nothing.
+//! - **Results.** A handler reports its [progress](Ctx::progress) and returns a result. Any process that knows the id can ask for the
+//!   [status](Queue::status), or [wait](ResultQueue::wait) for the result.
 //! - **Contracts.** Structs are held to the contracts in `qwerq.lock` while they compile ([`macro@queue`], [`macro@message`]), and the
 //!   program's contracts to the broker's when it starts ([`contracts!`], [`Contracts::check`]).
 //! - **Services.** [`App`] runs functions under `#[qwerq::consumer]` as workers and answers the calls of traits under `#[qwerq::service]`,
@@ -88,7 +90,9 @@ mod message_control;
 #[cfg(feature = "otel")]
 pub mod otel;
 mod outcome;
+mod parts;
 mod probe;
+mod progress;
 mod publish_all;
 mod publish_batch;
 mod publish_frame;
@@ -97,6 +101,7 @@ mod publisher;
 mod queue;
 mod reconnect;
 mod request;
+mod result;
 mod retry_key;
 mod schedules;
 mod schema_type;
@@ -115,6 +120,7 @@ mod subscription_buffer;
 pub mod testing;
 mod tls;
 mod tokens;
+mod tracking;
 mod troubles;
 mod turn;
 mod unpoisoned;
@@ -140,7 +146,7 @@ pub use call::{Call, CallInfo, Replied, Responder, ServeOptions};
 pub use client::{Client, FetchOptions};
 pub use cluster::{ClusterMember, ClusterStatus};
 pub use connection_state::ConnectionState;
-pub use contract::{CallContract, Contract, ContractInfo};
+pub use contract::{CallContract, Contract, ContractInfo, ResultContract};
 pub use contracts::{BrokerContract, ContractDifference, ContractPolicy, Contracts, ContractsError};
 pub use controls::Target;
 pub use dead_letter::{DeadLetter, DeadLetterInfo, DeadLetters};
@@ -154,10 +160,13 @@ pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 pub use id::{MessageId, ParseIdError};
 pub use message::{Durability, Headers, Message, PublishOptions, Published};
 pub use message_control::{FailedAttempt, MessageInfo, MessageList, MessageState, MessageStates};
+pub use parts::{AfterParts, PartCounts, PartsError, PublishedParts};
+pub use progress::Progress;
 pub use publish_all::{BatchError, Outgoing};
 pub use publisher::{BatchReceipt, Publisher, Receipt};
 pub use queue::{Queue, ReceiveError, Typed, TypedSubscription, Undecodable};
 pub use qwerq_macros::{consumer, service};
+pub use result::ResultQueue;
 pub use schema_type::{EnumType, MessageType, OneofType};
 pub use service::{Service, TypedCall, TypedResponder};
 pub use serving::{Method, Serve};
@@ -165,6 +174,7 @@ pub use status::Status;
 pub use stored::{StoredMessage, StoredPage};
 pub use subscription::{ConsumeOptions, StartAt, Subscription};
 pub use tokens::{Token, TokenList, TokenRight};
+pub use tracking::{Ending, MessageStatus, Stage};
 pub use worker::body::Raw;
 pub use worker::ctx::{Ctx, FromCtx};
 pub use worker::failure::{Failure, IntoFailure, Verdict};
@@ -173,7 +183,9 @@ pub use worker::state::State;
 /// What the expansions of macros call; no part of the interface.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::macro_support::{Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Returned, joined, length, text};
+    pub use crate::macro_support::{
+        Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Processed, Returned, joined, length, text,
+    };
     pub use crate::schema_type::is_same;
     pub use crate::worker::attempt::{Attempting, Outcome};
 }

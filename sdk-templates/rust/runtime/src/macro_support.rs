@@ -7,6 +7,9 @@ use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 
 use crate::contract::{Contract, ContractInfo};
+use crate::schema_type::MessageType;
+use crate::worker::body::Raw;
+use crate::worker::ctx::Ctx;
 use crate::worker::failure::{Failure, IntoFailure, with_causes};
 
 /// How an error becomes a failure: by [`IntoFailure`] if it has it, else by its text and its causes, else by its text. A call of
@@ -149,6 +152,44 @@ impl<E> Returned for Result<(), E> {
 
     fn into_result(self) -> Result<(), E> {
         self
+    }
+}
+
+/// What a consumer's function returns where the queue has results.
+#[diagnostic::on_unimplemented(
+    message = "a consumer of this queue cannot return `{Self}`",
+    label = "not a `Result` of the contract's result type",
+    note = "return `Result<T, E>`, where `T` is the result type under `#[qwerq::message]`, a generated message, or `()` for no result"
+)]
+pub trait Processed {
+    /// The error.
+    type Error;
+    /// The full protobuf name of the result's type; empty for bytes.
+    const NAME: &'static str;
+
+    /// Leaves the result with the attempt.
+    ///
+    /// # Errors
+    /// When it is one.
+    fn into_result(self, ctx: &Ctx) -> Result<(), Self::Error>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: prost::Message + MessageType, E> Processed for Result<T, E> {
+    type Error = E;
+    const NAME: &'static str = T::NAME;
+
+    fn into_result(self, ctx: &Ctx) -> Result<(), E> {
+        self.map(|result| ctx.set_result(result.encode_to_vec().into()))
+    }
+}
+
+impl<E> Processed for Result<Raw, E> {
+    type Error = E;
+    const NAME: &'static str = "";
+
+    fn into_result(self, ctx: &Ctx) -> Result<(), E> {
+        self.map(|Raw(result)| ctx.set_result(result))
     }
 }
 

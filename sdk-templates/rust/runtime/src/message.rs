@@ -21,7 +21,7 @@ pub struct Message {
 
 /// Everything that a publisher can say about a message beside its payload.
 ///
-/// [`lane`](PublishOptions::lane), [`priority`](PublishOptions::priority) and [`delay_key`](PublishOptions::delay_key) have no fields. They
+/// Newer options, such as [`lane`](PublishOptions::lane) and [`unique_key`](PublishOptions::unique_key), have methods and no fields. They
 /// travel inside `headers`, where no header shows them. If you assign to `headers`, call these methods afterwards.
 #[derive(Debug, Clone, Default)]
 pub struct PublishOptions {
@@ -87,6 +87,20 @@ impl Message {
     #[must_use]
     pub fn delay_key(mut self, key: impl Into<String>) -> Message {
         self.options = self.options.delay_key(key);
+        self
+    }
+
+    /// Sets the longest delay; see [`PublishOptions::max_delay`].
+    #[must_use]
+    pub fn max_delay(mut self, delay: Duration) -> Message {
+        self.options = self.options.max_delay(delay);
+        self
+    }
+
+    /// Sets the unique key; see [`PublishOptions::unique_key`].
+    #[must_use]
+    pub fn unique_key(mut self, key: impl Into<String>) -> Message {
+        self.options = self.options.unique_key(key);
         self
     }
 
@@ -169,6 +183,50 @@ impl PublishOptions {
         self
     }
 
+    /// With a delay key: the message is due after `delay` at the latest. Messages that replace it inherit that time.
+    #[must_use]
+    pub fn max_delay(mut self, delay: Duration) -> PublishOptions {
+        self.flow_mut().max_delay = Some(delay);
+        self
+    }
+
+    /// The publish is a [duplicate](Published::duplicate) while a message with this key waits and no group has begun it. At most 1,024
+    /// bytes. It cannot go with a delay or with parts.
+    #[must_use]
+    pub fn unique_key(mut self, key: impl Into<String>) -> PublishOptions {
+        self.flow_mut().unique_key = Some(key.into());
+        self
+    }
+
+    /// The message waits until `group` has ended `count` parts; without a group, the only one of the parts' queue. It needs a delay key,
+    /// and a delay as its deadline. [`Queue::publish_parts`](crate::Queue::publish_parts) publishes a whole set in one call.
+    #[must_use]
+    pub fn parts(self, count: u32, group: Option<&str>) -> PublishOptions {
+        self.raw_parts(wire::Parts { count, group: group.unwrap_or_default().to_owned(), ended: Bytes::new() })
+    }
+
+    /// The message is part `index`, from 0, of the message that waits in `queue` under `delay_key`. With that message's `id`, a part that
+    /// comes too late is stored as [late](Published::late); without it, it is refused.
+    #[must_use]
+    pub fn part_of(self, queue: &str, delay_key: &str, index: u32, id: Option<MessageId>) -> PublishOptions {
+        let id = id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(id.as_bytes()));
+        self.raw_part(wire::Part { queue: queue.to_owned(), delay_key: delay_key.to_owned(), index, id })
+    }
+
+    /// Sets the [parts](crate::StoredMessage::parts) of a message that is copied.
+    #[must_use]
+    pub fn raw_parts(mut self, parts: wire::Parts) -> PublishOptions {
+        self.flow_mut().parts = Some(parts);
+        self
+    }
+
+    /// Sets the [part](crate::StoredMessage::part) of a message that is copied.
+    #[must_use]
+    pub fn raw_part(mut self, part: wire::Part) -> PublishOptions {
+        self.flow_mut().part = Some(part);
+        self
+    }
+
     /// Sets the [attachment](crate::StoredMessage::attachment) of a message that is copied. An older broker ignores it, so call
     /// [`Client::check_may_publish_attachments`](crate::Client::check_may_publish_attachments) first.
     #[must_use]
@@ -193,6 +251,30 @@ impl PublishOptions {
     #[must_use]
     pub fn get_delay_key(&self) -> Option<&str> {
         self.flow()?.delay_key.as_deref()
+    }
+
+    /// What [`PublishOptions::max_delay`] has set.
+    #[must_use]
+    pub fn get_max_delay(&self) -> Option<Duration> {
+        self.flow()?.max_delay
+    }
+
+    /// What [`PublishOptions::unique_key`] has set.
+    #[must_use]
+    pub fn get_unique_key(&self) -> Option<&str> {
+        self.flow()?.unique_key.as_deref()
+    }
+
+    /// What [`PublishOptions::parts`] has set.
+    #[must_use]
+    pub fn get_parts(&self) -> Option<&wire::Parts> {
+        self.flow()?.parts.as_ref()
+    }
+
+    /// What [`PublishOptions::part_of`] has set.
+    #[must_use]
+    pub fn get_part(&self) -> Option<&wire::Part> {
+        self.flow()?.part.as_ref()
     }
 
     pub(crate) fn flow(&self) -> Option<&FlowOptions> {
@@ -316,10 +398,12 @@ pub struct Published {
     pub seq: Option<u64>,
     /// The version of the contract that it was accepted under; 0 on a queue without one.
     pub schema_version: u32,
-    /// The idempotency key was seen before inside the dedup window; nothing was stored.
+    /// The idempotency key, the unique key or the set of parts was known; nothing was stored.
     pub duplicate: bool,
     /// The message has replaced a delayed one with the same delay key.
     pub replaced: bool,
+    /// The message is stored, but it is a part that nothing waits for any more.
+    pub late: bool,
     /// The broker does not know the contract that this publisher was generated from; the active version judged the payload instead.
     pub contract_unknown: bool,
     /// What the acknowledgement promises.

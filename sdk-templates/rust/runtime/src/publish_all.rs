@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::message::{Message, PublishOptions, Published};
 
 /// The longest idempotency key that a broker takes.
-const KEY_BYTES_MAX: usize = 1024;
+pub(crate) const KEY_BYTES_MAX: usize = 1024;
 
 /// A typed message and its options, as one item of [`Queue::publish_all`](crate::Queue::publish_all). A message alone turns into it, and so
 /// does a pair of both.

@@ -70,6 +70,7 @@ pub(crate) struct Entry {
     pub(crate) window_bytes: u32,
     pub(crate) key: Key,
     pub(crate) needs_flow_control: bool,
+    pub(crate) needs_0_1_1: bool,
 }
 
 /// What lets a message be sent twice: an idempotency key, and whose.
@@ -238,6 +239,7 @@ impl Batch {
             window_bytes,
             key: item.key(),
             needs_flow_control: item.needs_flow_control(),
+            needs_0_1_1: item.needs_0_1_1(),
         });
         index
     }

@@ -38,6 +38,10 @@ mod item {
     pub(super) const PRIORITY: u32 = 10;
     pub(super) const DELAY_KEY: u32 = 11;
     pub(super) const ATTACHMENT: u32 = 12;
+    pub(super) const MAX_DELAY_MS: u32 = 13;
+    pub(super) const UNIQUE_KEY: u32 = 14;
+    pub(super) const PARTS: u32 = 15;
+    pub(super) const PART: u32 = 16;
 }
 
 /// One message on its way into a batch, measured.
@@ -74,6 +78,11 @@ impl<'m> Item<'m> {
         self.message.options.flow().is_some_and(FlowOptions::need_feature)
     }
 
+    /// The same for the feature `0.1.1`.
+    pub(crate) fn needs_0_1_1(&self) -> bool {
+        self.message.options.flow().is_some_and(FlowOptions::need_0_1_1)
+    }
+
     fn idempotency_key(&self) -> &[u8] {
         self.retry_key.as_ref().map_or_else(|| text(&self.message.options.idempotency_key), |key| key.text.as_bytes())
     }
@@ -100,6 +109,10 @@ impl<'m> Item<'m> {
                     + number(item::PRIORITY, flow.priority.map(u64::from))
                     + bytes_len(item::DELAY_KEY, text(&flow.delay_key))
                     + bytes_len(item::ATTACHMENT, &flow.attachment)
+                    + number(item::MAX_DELAY_MS, flow.max_delay.map(millis))
+                    + bytes_len(item::UNIQUE_KEY, text(&flow.unique_key))
+                    + flow.parts.as_ref().map_or(0, |parts| encoding::message::encoded_len(item::PARTS, parts))
+                    + flow.part.as_ref().map_or(0, |part| encoding::message::encoded_len(item::PART, part))
             })
     }
 
@@ -136,6 +149,16 @@ impl<'m> Item<'m> {
             }
             encode_bytes(item::DELAY_KEY, text(&flow.delay_key), out);
             encode_bytes(item::ATTACHMENT, &flow.attachment, out);
+            if let Some(delay) = flow.max_delay {
+                encoding::uint64::encode(item::MAX_DELAY_MS, &millis(delay), out);
+            }
+            encode_bytes(item::UNIQUE_KEY, text(&flow.unique_key), out);
+            if let Some(parts) = &flow.parts {
+                encoding::message::encode(item::PARTS, parts, out);
+            }
+            if let Some(part) = &flow.part {
+                encoding::message::encode(item::PART, part, out);
+            }
         }
         debug_assert_eq!(out.len() - begin, self.encoded_len());
     }
@@ -224,6 +247,7 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
         schema_version: 0,
         duplicate: false,
         replaced: false,
+        late: false,
         contract_unknown: false,
         durability: Durability::Unspecified,
         dead_lettered: None,
@@ -240,6 +264,7 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
             (5, Value::Bytes(bytes)) => error = Some(Error::from(wire::Error::decode(bytes).map_err(malformed)?)),
             (6, Value::Varint(value)) => dead_lettered = value != 0,
             (7, Value::Varint(value)) => published.replaced = value != 0,
+            (8, Value::Varint(value)) => published.late = value != 0,
             _ => {}
         }
     }
@@ -278,8 +303,16 @@ mod tests {
                 id: id.map(MessageId),
             });
             if let Some((lane, priority, delay_key)) = flow {
-                *message.options.flow_mut() =
-                    FlowOptions { attachment: lane.clone().unwrap_or_default().into(), lane, priority, delay_key };
+                *message.options.flow_mut() = FlowOptions {
+                    attachment: lane.clone().unwrap_or_default().into(),
+                    max_delay: ttl.map(Duration::from_millis),
+                    unique_key: lane.clone(),
+                    parts: priority.map(|count| wire::Parts { count: count.into(), ..wire::Parts::default() }),
+                    part: delay_key.clone().map(|delay_key| wire::Part { delay_key, ..wire::Part::default() }),
+                    lane,
+                    priority,
+                    delay_key,
+                };
             }
             message
         })
@@ -300,6 +333,10 @@ mod tests {
             priority: options.get_priority().map(u32::from),
             delay_key: options.get_delay_key().unwrap_or_default().to_owned(),
             attachment: options.flow().map(|flow| flow.attachment.clone()).unwrap_or_default(),
+            max_delay_ms: options.get_max_delay().map(millis),
+            unique_key: options.get_unique_key().unwrap_or_default().to_owned(),
+            parts: options.get_parts().cloned().map(Box::new),
+            part: options.get_part().cloned().map(Box::new),
         }
     }
 

@@ -148,7 +148,7 @@ impl<M: prost::Message + Default> Queue<M> {
 
     /// Consumes another queue with messages of this one's type.
     pub(crate) async fn consume_from(&self, queue: &str, options: ConsumeOptions) -> Result<TypedSubscription<M>, Error> {
-        let inner = self.publisher.client().consume_reading(queue, options, self.contract.reads, false).await?;
+        let inner = self.publisher.client().consume_reading(queue, options, self.contract.reads).await?;
         Ok(TypedSubscription { inner, message_type: self.contract.message_type, message: PhantomData })
     }
 
@@ -173,11 +173,11 @@ impl<M: prost::Message + Default> Queue<M> {
     }
 }
 
-fn encode<M: prost::Message>(message: &M) -> Message {
+pub(crate) fn encode<M: prost::Message>(message: &M) -> Message {
     Message::new(message.encode_to_vec())
 }
 
-fn encode_item<'m, M: prost::Message + 'm>(item: impl Into<Outgoing<'m, M>>) -> Message {
+pub(crate) fn encode_item<'m, M: prost::Message + 'm>(item: impl Into<Outgoing<'m, M>>) -> Message {
     let Outgoing { message, options } = item.into();
     encode(message).with(options)
 }
@@ -328,6 +328,14 @@ impl<M> Typed<M> {
     /// See [`Delivery::extend`].
     pub async fn extend(&self, length: std::time::Duration) -> Result<(), Error> {
         self.delivery.extend(length).await
+    }
+
+    /// See [`Delivery::progress`].
+    ///
+    /// # Errors
+    /// See [`Delivery::progress`].
+    pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
+        self.delivery.progress(percent, text)
     }
 
     /// The message apart from its delivery.

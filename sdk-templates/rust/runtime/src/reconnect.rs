@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::message::Published;
-use crate::publish_batch::{Batch, Key, PublishQueue};
+use crate::publish_batch::{Batch, Entry, Key, PublishQueue};
 use crate::request::Request;
 use crate::retry_key::RETRY_BUDGET;
 use crate::settlement::Note;
@@ -193,7 +193,7 @@ pub(crate) fn resolve(shared: &Shared, batch: &Batch, results: impl Iterator<Ite
         messages += entry.window_messages as usize;
         bytes += entry.window_bytes as usize;
     }
-    batch.outcome.resolve(batch.entries.iter().zip(results).map(|(entry, result)| (entry.index, as_asked(entry.key, result))));
+    batch.outcome.resolve(batch.entries.iter().zip(results).map(|(entry, result)| (entry.index, as_asked(batch, entry, result))));
     let numbers = || batch.entries.iter().filter_map(|entry| if let Key::Client(number) = entry.key { Some(number) } else { None });
     if numbers().next().is_some() {
         shared.retry_keys.settle(numbers());
@@ -202,8 +202,10 @@ pub(crate) fn resolve(shared: &Shared, batch: &Batch, results: impl Iterator<Ite
 }
 
 /// To its caller a message that the client sent twice was published once.
-fn as_asked(key: Key, result: Result<Published, Error>) -> Result<Published, Error> {
-    match key {
+fn as_asked(batch: &Batch, entry: &Entry, result: Result<Published, Error>) -> Result<Published, Error> {
+    match entry.key {
+        // It was sent once, so its unique key or its set of parts makes it a duplicate.
+        Key::Client(_) if entry.needs_0_1_1 && batch.lost_at.is_none() => result,
         Key::Client(_) => result.map(|published| Published { duplicate: false, ..published }),
         Key::Caller | Key::None => result,
     }

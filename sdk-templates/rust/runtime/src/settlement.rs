@@ -1,17 +1,19 @@
 //! What a client says about leases, and the frames that say it: ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY, many leases each.
+//! PROGRESS and an ACK with a result have one lease.
 //!
 //! Which leases there are is known to `lease`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
-use prost::Message as _;
+use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use qwerq_proto::frame::encode_header;
 use qwerq_proto::{LEASE_ID_BYTES, Opcode, wire};
 
 use crate::outcome::Outcome;
+use crate::progress::Progress;
+use crate::result::AckResult;
 use crate::wire_time::millis;
 
 /// A lease id as the broker gave it.
@@ -26,7 +28,7 @@ pub(crate) const SNOOZED: &str = "snoozed";
 /// The same for a broker without the feature `0.1.1`.
 pub(crate) const SNOOZED_AND_COUNTED: &str = "snoozed, but this broker is older than 0.1.1 and counts an attempt";
 
-/// Protobuf field of `Settle.lease_ids`.
+/// Protobuf field of `Settle.lease_ids` and of `Progress.lease_id`.
 const LEASE_IDS_FIELD: u32 = 1;
 
 /// What is said about leases.
@@ -62,6 +64,9 @@ pub(crate) enum Say {
     Settle(Settlement),
     /// The settlement of a failed handler, and where it failed.
     Failed(Settlement, String),
+    /// An ack with a result.
+    Result(Box<AckResult>),
+    Progress(Progress),
     Extend {
         length_ms: u64,
         /// The program has not taken these messages, so the broker may recall them.
@@ -70,11 +75,12 @@ pub(crate) enum Say {
 }
 
 impl Say {
-    /// `None` for a renewal.
+    /// `None` for a renewal and for progress.
     pub(crate) fn settlement(&self) -> Option<&Settlement> {
         match self {
             Say::Settle(settlement) | Say::Failed(settlement, _) => Some(settlement),
-            Say::Extend { .. } => None,
+            Say::Result(_) => Some(&Settlement::Ack),
+            Say::Extend { .. } | Say::Progress(_) => None,
         }
     }
 
@@ -84,6 +90,7 @@ impl Say {
             Some(Settlement::Nack { .. } | Settlement::Snooze { .. }) => Opcode::Nack,
             Some(Settlement::Reject { .. }) => Opcode::Reject,
             Some(Settlement::Release) => Opcode::Release,
+            None if matches!(self, Say::Progress(_)) => Opcode::Progress,
             None => Opcode::ExtendVisibility,
         }
     }
@@ -101,7 +108,16 @@ pub(crate) struct Note {
 impl Note {
     /// Appends the frame that says it. The leases, which may be many, are written without an allocation each.
     pub(crate) fn encode(&self, out: &mut BytesMut, id: Option<u32>) {
-        let rest = self.without_leases();
+        match &self.say {
+            Say::Progress(Progress { percent, text }) => {
+                self.encode_with(out, id, &wire::Progress { percent: (*percent).into(), text: text.clone(), ..wire::Progress::default() });
+            }
+            _ => self.encode_with(out, id, &self.without_leases()),
+        }
+    }
+
+    /// `rest` is the frame's message without the leases.
+    fn encode_with(&self, out: &mut BytesMut, id: Option<u32>, rest: &impl prost::Message) {
         let lease_bytes = key_len(LEASE_IDS_FIELD) + encoded_len_varint(LEASE_ID_BYTES as u64) + LEASE_ID_BYTES;
         let payload_bytes = self.leases.len() * lease_bytes + rest.encoded_len();
         out.reserve(payload_bytes + 16);
@@ -129,7 +145,11 @@ impl Note {
             }
         }
         match &self.say {
-            Say::Settle(_) => {}
+            Say::Settle(_) | Say::Progress(_) => {}
+            Say::Result(result) => {
+                settle.result = Some(result.payload.clone());
+                settle.contract = result.contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract));
+            }
             Say::Failed(_, stack) => settle.stack.clone_from(stack),
             Say::Extend { length_ms, waiting } => (settle.visibility_timeout_ms, settle.waiting) = (*length_ms, *waiting),
         }

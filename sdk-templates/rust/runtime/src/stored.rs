@@ -3,13 +3,14 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use prost::Message as _;
 use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::delivery::Peeked;
 use crate::delivery_decoder::Arrival;
 use crate::error::Error;
-use crate::fields::{Fields, Value, text};
+use crate::fields::{Fields, Value, malformed, text};
 use crate::request::Encoded;
 use crate::wire_time::from_epoch_millis;
 
@@ -25,6 +26,12 @@ pub struct StoredMessage {
     pub expires_at: Option<SystemTime>,
     /// What the SQS port keeps beside the message, such as binary attributes. A broker before 0.1.1 gives none.
     pub attachment: Bytes,
+    /// The latest time at which it, or a message that replaces it, falls due; none: it has no `max_delay`.
+    pub latest_due_at: Option<SystemTime>,
+    /// The parts that it waits for.
+    pub parts: Option<wire::Parts>,
+    /// The message that waits for it, if one still does.
+    pub part: Option<wire::Part>,
 }
 
 /// A page of stored messages.
@@ -90,6 +97,7 @@ impl Client {
 /// Reads a `wire::StoredMessage` that is a part of `frame`.
 fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
     let (mut arrival, mut due_at, mut expires_at, mut attachment) = (Arrival::default(), None, None, Bytes::new());
+    let (mut latest_due_at, mut parts, mut part) = (None, None, None);
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -97,8 +105,11 @@ fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
             (2, Value::Varint(ms)) => due_at = Some(from_epoch_millis(ms)),
             (3, Value::Varint(ms)) => expires_at = Some(from_epoch_millis(ms)),
             (4, Value::Bytes(bytes)) => attachment = frame.slice_ref(bytes),
+            (5, Value::Varint(ms)) => latest_due_at = Some(from_epoch_millis(ms)),
+            (6, Value::Bytes(bytes)) => parts = Some(wire::Parts::decode(bytes).map_err(malformed)?),
+            (7, Value::Bytes(bytes)) => part = Some(wire::Part::decode(bytes).map_err(malformed)?),
             _ => {}
         }
     }
-    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at, attachment })
+    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at, attachment, latest_due_at, parts, part })
 }

@@ -17,6 +17,8 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) queue: Arc<str>,
     /// The filter of a tail. Empty: it has none.
     pub(crate) filter: String,
+    /// Its holder acknowledges with results, which an older broker would drop.
+    pub(crate) returns_results: bool,
     /// Leased messages of different priorities have come, so the holder must sort them.
     has_priorities: AtomicBool,
     state: Unpoisoned<State<T>>,
@@ -55,7 +57,14 @@ impl<T> SubscriptionBuffer<T> {
             unevaluated: Searched::default(),
             priority: None,
         };
-        SubscriptionBuffer { number, queue, filter: String::new(), has_priorities: AtomicBool::new(false), state: Unpoisoned::new(state) }
+        SubscriptionBuffer {
+            number,
+            queue,
+            filter: String::new(),
+            returns_results: false,
+            has_priorities: AtomicBool::new(false),
+            state: Unpoisoned::new(state),
+        }
     }
 
     /// Looks at the priorities of leased messages before they are added.

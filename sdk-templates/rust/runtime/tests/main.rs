@@ -18,8 +18,10 @@ mod macros;
 #[cfg(feature = "otel")]
 mod otel;
 mod page;
+mod parts;
 mod publish;
 mod rebuild;
+mod results;
 mod start_check;
 mod suite;
 mod testing;

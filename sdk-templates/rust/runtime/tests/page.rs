@@ -379,3 +379,41 @@ mod handlers {
         Ok(())
     }
 }
+
+mod results {
+    use std::time::Duration;
+
+    use qwerq::{Client, Ctx, Failure, testing};
+
+    use crate::shop::{Page, Report};
+
+    #[qwerq::queue("reports", result = Report, schema = "tests/reports")]
+    #[derive(Clone, PartialEq)]
+    struct ReportRequest {
+        month: String,
+    }
+
+    #[qwerq::consumer("reports", schema = "tests/reports")]
+    async fn build(request: ReportRequest, ctx: Ctx) -> Result<Report, Failure> {
+        ctx.progress(50, &format!("counting {}", request.month))?;
+        Ok(Report { orders: 7 })
+    }
+
+    async fn ask(client: Client, request: ReportRequest, pages: Vec<Page>) -> Result<(), Box<dyn std::error::Error>> {
+        let reports = client.result_queue::<ReportRequest>();
+        let id = reports.publish(&request).await?.id;
+        println!("{:?}", reports.status(id, None).await?.progress);
+        let report: Option<Report> = reports.wait(id, Duration::from_secs(60), None).await?;
+        assert!(report.is_some());
+
+        let after = reports.after_parts(&request, "report-may", Duration::from_secs(3600));
+        client.queue::<Page>().publish_parts(&pages, after).await?;
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_program_waits_without_a_broker() -> Result<(), Box<dyn std::error::Error>> {
+        let (client, _) = testing::StandIn::new().worker(testing::worker(build)).connect().await;
+        ask(client, ReportRequest { month: "may".to_owned() }, Vec::new()).await
+    }
+}

@@ -141,7 +141,8 @@ enum Phase {
 impl Session {
     pub(crate) fn new(shared: Arc<Shared>, resumable: Resumable, agreed: Agreed, now: Instant) -> Session {
         shared.set_frame_room(agreed.max_frame_bytes.saturating_sub(FRAME_OVERHEAD_BYTES).max(1024) as usize);
-        let leases = Arc::new(Leases::new(Arc::clone(&shared.wake_up), shared.settings.max_lease, Arc::clone(&shared.messages_held)));
+        let (held, has_0_1_1) = (Arc::clone(&shared.messages_held), agreed.features.has(Feature::V0_1_1));
+        let leases = Arc::new(Leases::new(Arc::clone(&shared.wake_up), shared.settings.max_lease, held, has_0_1_1));
         let mut session = Session {
             shared,
             leases,
@@ -240,7 +241,7 @@ impl Session {
     /// When [`Session::tick`] must be called next.
     pub(crate) fn deadline(&self) -> Instant {
         let mut deadline = (self.said_at + self.agreed.heartbeat).min(self.heard_at + self.agreed.silence);
-        let sweep = self.leases.sweep_due();
+        let sweep = self.leases.due();
         let drained = match self.phase {
             Phase::Draining { until, .. } => Some(until),
             Phase::Running => None,

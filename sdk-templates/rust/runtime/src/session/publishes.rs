@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{Later, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, is_not_leader, is_overloaded};
 use crate::error::Error;
 use crate::feature::{self, Feature};
-use crate::publish_batch::{BATCH_BYTES_MAX, Batch, PublishQueue};
+use crate::publish_batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
 use crate::publish_frame;
 use crate::reconnect::{in_time, resolve, resolve_all, survivors, wanted};
 
@@ -40,14 +40,18 @@ impl Session {
 
     /// What of a batch this broker understands; the rest is told. An atomic batch stays whole.
     fn supported(&self, batch: Batch) -> Option<Batch> {
-        if self.agreed.features.has(Feature::FlowControl) || !batch.entries.iter().any(|entry| entry.needs_flow_control) {
+        let batch = self.without(batch, Feature::V0_1_1, |entry| entry.needs_0_1_1, "unique keys, `max_delay` and parts")?;
+        self.without(batch, Feature::FlowControl, |entry| entry.needs_flow_control, "lanes, priorities and delay keys")
+    }
+
+    fn without(&self, batch: Batch, feature: Feature, needs: fn(&Entry) -> bool, what: &str) -> Option<Batch> {
+        if self.agreed.features.has(feature) || !batch.entries.iter().any(needs) {
             return Some(batch);
         }
-        if let Some(refused) = batch.filter(|_, entry| batch.atomic || entry.needs_flow_control) {
-            let error = feature::unsupported("lanes, priorities and delay keys", batch.lost_at.is_some());
-            resolve_all(&self.shared, &refused, &error);
+        if let Some(refused) = batch.filter(|_, entry| batch.atomic || needs(entry)) {
+            resolve_all(&self.shared, &refused, &feature::unsupported(what, batch.lost_at.is_some()));
         }
-        batch.filter(|_, entry| !batch.atomic && !entry.needs_flow_control)
+        batch.filter(|_, entry| !batch.atomic && !needs(entry))
     }
 
     fn may_publish(&self) -> bool {

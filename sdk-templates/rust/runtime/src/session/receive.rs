@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::publish_frame;
 use crate::reconnect::{answer, fail_note, resolve_all};
 use crate::request::Reply;
+use crate::settlement::{Note, Say};
 
 /// How long after GOAWAY what is in flight may take.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -86,12 +87,22 @@ impl Session {
                 for lease in settled.refused {
                     refused.insert(lease.index, lease.error.map_or_else(Error::stale_lease, Error::from));
                 }
+                if let Some(error) = refused.get(&0) {
+                    self.log_refused_result(&note, error);
+                }
                 let count = u32::try_from(note.leases.len()).expect("a frame holds far fewer than 4 G leases");
                 if let Some(outcome) = note.outcome {
                     outcome.resolve((0..count).map(|index| (index, refused.remove(&index).map_or(Ok(()), Err))));
                 }
                 Ok(())
             }
+        }
+    }
+
+    /// Nobody waits for the answer to a handler's ack, so the log says what became of its result.
+    fn log_refused_result(&self, note: &Note, error: &Error) {
+        if matches!(note.say, Say::Result(_)) {
+            self.shared.log.warn(format_args!("the broker refused a result: {error}"));
         }
     }
 
@@ -137,7 +148,10 @@ impl Session {
                 let gone = error.code() == Some(ErrorCode::UnknownSubscription);
                 answer(reply, if gone { Ok(()) } else { Err(error) });
             }
-            What::Note(note) => fail_note(note, &error),
+            What::Note(note) => {
+                self.log_refused_result(&note, &error);
+                fail_note(note, &error);
+            }
         }
         Ok(())
     }

@@ -11,8 +11,10 @@ use super::{Later, Session, What, decode};
 use crate::call::{self, Call};
 use crate::delivery_decoder;
 use crate::error::Error;
+use crate::feature::Feature;
 use crate::lease::{Keep, RanOut};
 use crate::reconnect::answer;
+use crate::result::RESULTS;
 use crate::shared::AnyBuffer;
 use crate::shutdown::Shutdown;
 use crate::{feature, filters};
@@ -28,6 +30,11 @@ impl Session {
         let consume = opened.open.to_wire();
         if let Some(needed) = filters::needed().filter(|needed| !consume.filter.is_empty() && !self.agreed.features.has(needed.feature)) {
             return self.on_consume_refused(number, feature::unsupported(needed.what, false), Instant::now());
+        }
+        if matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results)
+            && !self.agreed.features.has(Feature::V0_1_1)
+        {
+            return self.on_consume_refused(number, feature::unsupported(RESULTS, false), Instant::now());
         }
         let credit = match &opened.open.buffer {
             AnyBuffer::Deliveries(buffer) => buffer.credit(),

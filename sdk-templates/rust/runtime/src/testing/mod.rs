@@ -25,8 +25,9 @@
 //!
 //! The handler is the same code as with a broker: the payload is encoded and decoded, arguments are made, panics are caught. Time does not
 //! pass: a delay is told, not waited for. A function under the attribute can also be called as any other.
-//! A handler that publishes or calls gets a client from [`StandIn`].
+//! A handler that publishes, calls or waits for a result gets a client from [`StandIn`].
 
+mod kept;
 mod parcel;
 mod service;
 mod stand_in;

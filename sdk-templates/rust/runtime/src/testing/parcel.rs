@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER};
 use qwerq_proto::wire;
 
 use crate::app::stop::{Stop, Stopper};
@@ -11,6 +12,9 @@ use crate::delivery::Delivery;
 use crate::delivery_decoder::Arrival;
 use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
+use crate::message::Message;
+use crate::progress::Watched;
+use crate::unpoisoned::Unpoisoned;
 use crate::wire_time::epoch_millis;
 use crate::worker::States;
 use crate::worker::ctx::Ctx;
@@ -29,6 +33,8 @@ pub struct Parcel {
     ordering_key: Option<String>,
     flow: FlowOptions,
     skipped: u64,
+    /// Where a stand-in sees the attempt that runs.
+    watched: Option<Arc<Unpoisoned<Watched>>>,
 }
 
 impl Parcel {
@@ -50,6 +56,7 @@ impl Parcel {
             ordering_key: None,
             flow: FlowOptions::default(),
             skipped: 0,
+            watched: None,
         }
     }
 
@@ -119,11 +126,40 @@ impl Parcel {
         self
     }
 
+    /// It has waited for parts, which have ended like this. Default: it has not.
+    pub fn parts(self, acknowledged: u32, failed: u32, missing: u32) -> Parcel {
+        let count = acknowledged.saturating_add(failed).saturating_add(missing);
+        let numbers = [(COUNT_HEADER, count), (ACKNOWLEDGED_HEADER, acknowledged), (FAILED_HEADER, failed), (MISSING_HEADER, missing)];
+        numbers.into_iter().fold(self, |parcel, (name, number)| parcel.header(name, number.to_string()))
+    }
+
     /// What a handler would be told of it, for calling the handler directly.
     #[must_use]
     pub fn ctx(self) -> Ctx {
         let (_, stop) = Stopper::new();
         self.open("test", "test", Arc::default(), stop)
+    }
+
+    /// A message that was published to a stand-in.
+    pub(crate) fn published(Message { payload, options }: &Message) -> Parcel {
+        Parcel {
+            headers: options.headers.wire().to_vec(),
+            ordering_key: options.ordering_key.clone(),
+            flow: options.flow().cloned().unwrap_or_default(),
+            ..Parcel::raw(payload.clone())
+        }
+    }
+
+    pub(crate) fn watched(mut self, watched: Arc<Unpoisoned<Watched>>) -> Parcel {
+        self.watched = Some(watched);
+        self
+    }
+
+    /// Where the attempt that begins now reports its progress.
+    pub(crate) fn watch(&self) -> Arc<Unpoisoned<Watched>> {
+        let watched = self.watched.clone().unwrap_or_default();
+        *watched.lock() = Watched { attempt: self.attempt, progress: Vec::new() };
+        watched
     }
 
     pub(crate) fn next_attempt(&self) -> Parcel {

@@ -1,13 +1,13 @@
-//! What stands in for a broker when a handler publishes or calls: takes every publish and keeps it, replaces and cancels delayed
-//! messages, and has services answer calls. It holds no queue and delivers nothing; workers are driven by `worker`.
+//! What stands in for a broker when a program publishes, calls or waits for a result. It keeps every publish (`kept`), has services
+//! answer calls, and gives messages to the workers that the test has named.
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use qwerq_proto::{ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, encode_frame, wire};
+use qwerq_proto::{ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1, encode_frame, wire};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
@@ -20,8 +20,11 @@ use crate::id::MessageId;
 use crate::log::Log;
 use crate::message::{Headers, Message, PublishOptions};
 use crate::serving::{Method, Serve};
+use crate::testing::kept::Kept;
+use crate::testing::{Fate, TestWorker};
 use crate::unpoisoned::Unpoisoned;
 use crate::wire_time::from_epoch_millis;
+use crate::worker::attempt::caught;
 
 /// Bytes that wait between client and stand-in before a writer waits.
 const STREAM_BYTES: usize = 64 * 1024;
@@ -31,28 +34,12 @@ const STREAM_BYTES: usize = 64 * 1024;
 #[must_use = "nobody is connected to it before `connect`"]
 pub struct StandIn {
     methods: Vec<Method>,
+    workers: Vec<TestWorker>,
 }
 
 /// What was published to a [`StandIn`].
 #[derive(Debug, Clone, Default)]
 pub struct Outbox(Arc<Unpoisoned<Kept>>);
-
-#[derive(Debug, Default)]
-struct Kept {
-    published: Vec<Outgoing>,
-    /// The delayed ones that were neither replaced nor cancelled, with their ids.
-    delayed: Vec<(MessageId, Outgoing)>,
-}
-
-impl Kept {
-    /// Removes the delayed message of a queue that has this delay key or this id. Says whether there was one.
-    fn remove(&mut self, queue: &str, delay_key: &str, id: Option<MessageId>) -> bool {
-        let is_meant = |(own, other): &(MessageId, Outgoing)| {
-            other.queue == queue && (other.message.options.get_delay_key() == Some(delay_key) || Some(*own) == id)
-        };
-        self.delayed.iter().position(is_meant).map(|at| self.delayed.remove(at)).is_some()
-    }
-}
 
 /// A message that was published.
 #[derive(Debug, Clone)]
@@ -65,16 +52,16 @@ pub struct Outgoing {
 }
 
 impl Outbox {
-    /// What was published so far, in order. A publish that returned is in it.
+    /// What was published so far, in order. A publish that returned is in it, unless it was a duplicate.
     #[must_use]
     pub fn published(&self) -> Vec<Outgoing> {
-        self.0.lock().published.clone()
+        self.0.lock().published()
     }
 
-    /// The delayed messages that were neither replaced nor cancelled, in order. Time does not pass, so none of them falls due.
+    /// The delayed messages that were neither replaced nor cancelled, in order. Time does not pass, so only the end of its parts makes one due.
     #[must_use]
     pub fn delayed(&self) -> Vec<Outgoing> {
-        self.0.lock().delayed.iter().map(|(_, outgoing)| outgoing.clone()).collect()
+        self.0.lock().delayed()
     }
 }
 
@@ -99,7 +86,16 @@ impl Outgoing {
             id: MessageId::from_slice(&item.id),
         };
         let priority = item.priority.and_then(|priority| u8::try_from(priority).ok());
-        let flow = FlowOptions { lane: text(item.lane), priority, delay_key: text(item.delay_key), attachment: item.attachment };
+        let flow = FlowOptions {
+            lane: text(item.lane),
+            priority,
+            delay_key: text(item.delay_key),
+            attachment: item.attachment,
+            max_delay: item.max_delay_ms.map(Duration::from_millis),
+            unique_key: text(item.unique_key),
+            parts: item.parts.map(|parts| *parts),
+            part: item.part.map(|part| *part),
+        };
         if flow != FlowOptions::default() {
             *options.flow_mut() = flow;
         }
@@ -119,17 +115,25 @@ impl StandIn {
         self
     }
 
-    /// A client of it, and where its publishes are found. Whatever is no publish, cancel or call is refused as `unsupported`.
+    /// Has a worker handle what is published to its queue, with all attempts. These messages then get a status and a result, and end as
+    /// parts. The stand-in knows no groups, so only the first worker of a queue gets messages.
+    pub fn worker(mut self, worker: TestWorker) -> StandIn {
+        self.workers.push(worker);
+        self
+    }
+
+    /// A client of it, and where its publishes are found. Whatever is no publish, cancel, status or call is refused as `unsupported`.
     ///
     /// # Panics
     /// Never: nothing can keep it from connecting.
     pub async fn connect(self) -> (Client, Outbox) {
         let (outbox, methods) = (Outbox::default(), Arc::new(self.methods));
+        let workers: Arc<[TestWorker]> = self.workers.into();
         let dial = Dial::new({
             let outbox = outbox.clone();
             move |_| {
                 let (near, far) = tokio::io::duplex(STREAM_BYTES);
-                let connection = Connection { outbox: outbox.clone(), methods: Arc::clone(&methods) };
+                let connection = Connection { outbox: outbox.clone(), methods: Arc::clone(&methods), workers: Arc::clone(&workers) };
                 // It ends with the client's end of the stream.
                 tokio::spawn(connection.run(far));
                 std::future::ready(Ok(near))
@@ -144,6 +148,7 @@ impl StandIn {
 struct Connection {
     outbox: Outbox,
     methods: Arc<Vec<Method>>,
+    workers: Arc<[TestWorker]>,
 }
 
 /// Frames on their way to the client.
@@ -180,7 +185,7 @@ impl Connection {
             Opcode::Hello => {
                 let ack = wire::HelloAck {
                     protocol: PROTOCOL_VERSION,
-                    features: vec![FLOW_CONTROL.to_owned()],
+                    features: vec![FLOW_CONTROL.to_owned(), V0_1_1.to_owned()],
                     max_frame_bytes: MAX_FRAME_BYTES,
                     // A test may pause the clock, and then hours pass in a moment.
                     heartbeat_ms: u32::MAX / 4,
@@ -191,9 +196,14 @@ impl Connection {
             Opcode::Publish => say(out, Opcode::PublishAck, id, &self.publish(wire::Publish::decode(payload)?)),
             Opcode::CancelDelayed => {
                 let cancel = wire::CancelDelayed::decode(payload)?;
-                let removed = self.outbox.0.lock().remove(&cancel.queue, &cancel.delay_key, MessageId::from_slice(&cancel.id));
+                let removed =
+                    self.outbox.0.lock().remove(&cancel.queue, Some(cancel.delay_key.as_str()), MessageId::from_slice(&cancel.id));
                 say(out, Opcode::DelayedCancelled, id, &wire::DelayedCancelled { removed });
             }
+            Opcode::MessageStatus => match self.outbox.0.lock().status(&wire::MessageStatus::decode(payload)?) {
+                Ok(status) => say(out, Opcode::MessageStatusResponse, id, &status),
+                Err(error) => say(out, Opcode::Error, id, &*error),
+            },
             Opcode::Call => self.call(wire::Call::decode(payload)?, id, out.clone()),
             Opcode::Heartbeat | Opcode::Cancel => {}
             _ => {
@@ -206,19 +216,10 @@ impl Connection {
 
     fn publish(&self, publish: wire::Publish) -> wire::PublishAck {
         let mut kept = self.outbox.0.lock();
-        let results = publish.items.into_iter().map(|item| {
-            let seq = kept.published.len() as u64;
-            let replaced = kept.remove(&publish.queue, &item.delay_key, None);
-            let outgoing = Outgoing::of(&publish.queue, item);
-            let options = &outgoing.message.options;
-            let id = options.id.unwrap_or(MessageId(u128::from(seq).to_be_bytes()));
-            if options.delay.is_some_and(|delay| !delay.is_zero()) || options.deliver_at.is_some_and(|time| time > SystemTime::now()) {
-                kept.delayed.push((id, outgoing.clone()));
-            }
-            kept.published.push(outgoing);
-            wire::PublishResult { id: Bytes::copy_from_slice(id.as_bytes()), seq: Some(seq), replaced, ..wire::PublishResult::default() }
-        });
-        wire::PublishAck { results: results.collect(), durability: wire::Durability::None.into(), contract_unknown: false }
+        let results = publish.items.into_iter().map(|item| kept.publish(Outgoing::of(&publish.queue, item))).collect();
+        drop(kept);
+        work(&self.outbox, &self.workers);
+        wire::PublishAck { results, durability: wire::Durability::None.into(), contract_unknown: false }
     }
 
     /// Answers beside the connection, since a handler may call while it is called.
@@ -239,6 +240,23 @@ impl Connection {
             };
             say(&out, Opcode::CallResponse, id, &response);
         });
+    }
+}
+
+/// Gives each worker the messages that wait in its queue, one task each.
+fn work(outbox: &Outbox, workers: &Arc<[TestWorker]>) {
+    for (number, worker) in workers.iter().enumerate() {
+        let begun = outbox.0.lock().begin(worker.worker().queue());
+        for (place, parcel) in begun {
+            let (outbox, workers) = (outbox.clone(), Arc::clone(workers));
+            tokio::spawn(async move {
+                // A worker without its state panics. Whoever waits for the message learns that.
+                let ended = caught(workers[number].deliver_until_settled(parcel)).await;
+                let (mut attempts, fate) = ended.unwrap_or_else(|panic| (Vec::new(), Fate::Rejected(panic)));
+                outbox.0.lock().end(place, fate, attempts.pop().and_then(|last| last.result));
+                work(&outbox, &workers);
+            });
+        }
     }
 }
 

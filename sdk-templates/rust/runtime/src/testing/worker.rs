@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::app::stop::{Stop, Stopper};
 use crate::hooks::HookList;
+use crate::progress::Progress;
 use crate::settlement::Settlement;
 use crate::testing::Parcel;
 use crate::worker::attempt::{self, End};
@@ -41,6 +44,20 @@ pub struct Handled {
     pub panicked: bool,
     /// The payload was not the handler's message, so the handler was not called.
     pub undecodable: bool,
+    /// Every report of progress, in order. A broker gets only a few a second.
+    pub progress: Vec<Progress>,
+    /// The result of the ack, encoded.
+    pub result: Option<Bytes>,
+}
+
+impl Handled {
+    /// The result as [`ResultQueue::wait`](crate::ResultQueue::wait) would give it.
+    ///
+    /// # Errors
+    /// When it is no such message.
+    pub fn decode<R: prost::Message + Default>(&self) -> Result<Option<R>, prost::DecodeError> {
+        self.result.clone().map(R::decode).transpose()
+    }
 }
 
 /// What became of a message in the end.
@@ -110,10 +127,14 @@ impl TestWorker {
             "" => GROUP_DEFAULT,
             group => group,
         };
+        let watched = parcel.watch();
         let ctx = parcel.open(self.worker.queue, group, Arc::clone(&self.states), self.stop.clone());
+        ctx.watch(Arc::clone(&watched));
         let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
         let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);
-        Handled { settlement, panicked: end == End::Panicked, undecodable: end == End::Undecodable }
+        let result = attempt::result_of(&self.worker, &ctx).filter(|_| settlement == Settlement::Ack);
+        let progress = watched.lock().progress.clone();
+        Handled { settlement, panicked: end == End::Panicked, undecodable: end == End::Undecodable, progress, result }
     }
 
     /// Makes attempts as a queue would, without its delays, until the message is settled for good. Each attempt, and how it ended.

@@ -9,7 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
+use bytes::Bytes;
+
 use crate::hooks::{HandlerFuture, HookList, Next};
+use crate::result::{AckResult, too_large};
 use crate::settlement::{Say, Settlement};
 use crate::shared::Shared;
 use crate::turn;
@@ -58,7 +61,9 @@ pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, R
                 failure = ctx.cancelled() => Outcome::Failed(failure),
             };
             match outcome {
-                Outcome::Done => Ok(()),
+                Outcome::Done => {
+                    result_of(worker, ctx).and_then(|result| too_large(&result)).map_or(Ok(()), |why| Err(Failure::reject(why)))
+                }
                 Outcome::Failed(failure) => match failure.snoozes() {
                     // Hooks must not count it as a failure.
                     Some(delay) => {
@@ -80,6 +85,20 @@ pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, R
         Ok(failed) if undecodable.load(Ordering::Relaxed) => (End::Undecodable, failed),
         Ok(failed) => (End::Failed, failed),
         Err(text) => (End::Panicked, Err(Failure::retry(format!("the handler panicked: {text}")).with_frames(stack::of_panic(&text)))),
+    }
+}
+
+/// What the handler has returned, if it is one that returns results.
+pub(crate) fn result_of(worker: &Worker, ctx: &Ctx) -> Option<Bytes> {
+    worker.returns_results.then(|| ctx.result()).flatten()
+}
+
+/// The ack of an attempt. A hook may have hidden that its result is too large, which still makes a dead letter.
+fn ack(worker: &Worker, ctx: &Ctx) -> Say {
+    let Some(payload) = result_of(worker, ctx) else { return Say::Settle(Settlement::Ack) };
+    match too_large(&payload) {
+        Some(reason) => Say::Settle(Settlement::Reject { reason }),
+        None => Say::Result(Box::new(AckResult { payload, contract: worker.options.contract })),
     }
 }
 
@@ -109,7 +128,7 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
     let unfinished = Unfinished(&ctx, &worker);
     match run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type) {
         Ok(()) => {
-            ctx.settle(Say::Settle(Settlement::Ack));
+            ctx.settle(ack(&worker, &ctx));
         }
         Err(failure) => {
             if ctx.settle(failure.clone().into_say(&worker)) && failure.snoozes().is_none() {

@@ -24,7 +24,8 @@ impl<M: prost::Message + Default + 'static> Body for M {
     }
 }
 
-/// A payload as it came, for queues without a contract and for consumers that pass messages on.
+/// A payload as it came, for queues without a contract and for consumers that pass messages on. A consumer that takes it can also
+/// return it as its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Raw(pub Bytes);
 

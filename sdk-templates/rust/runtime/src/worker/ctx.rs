@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::id::MessageId;
 use crate::lease::{Lease, Taken};
 use crate::message::Headers;
+use crate::progress::{Progress, Watched};
 use crate::settlement::Say;
 use crate::unpoisoned::Unpoisoned;
 use crate::worker::Worker;
@@ -40,6 +41,10 @@ struct Attempt {
     must_report: bool,
     begun_at: OnceLock<Instant>,
     snoozed: OnceLock<Duration>,
+    /// What the handler has returned.
+    result: Unpoisoned<Option<Bytes>>,
+    /// Takes the progress in a test.
+    watched: OnceLock<Arc<Unpoisoned<Watched>>>,
     is_settled: AtomicBool,
     /// Why the handler was cancelled.
     cancelled: OnceLock<String>,
@@ -61,6 +66,8 @@ impl Ctx {
             must_report,
             begun_at: OnceLock::new(),
             snoozed: OnceLock::new(),
+            result: Unpoisoned::new(None),
+            watched: OnceLock::new(),
             is_settled: AtomicBool::new(false),
             cancelled: OnceLock::new(),
             cancellation: Notify::new(),
@@ -180,6 +187,19 @@ impl Ctx {
         confirmation.wait().await
     }
 
+    /// Says how far the handler is; see [`Delivery::progress`].
+    ///
+    /// # Errors
+    /// `unsupported` if the broker is too old.
+    pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
+        let progress = Progress::new(percent, text);
+        if let Some(watched) = self.attempt.watched.get() {
+            watched.lock().progress.push(progress);
+            return Ok(());
+        }
+        self.attempt.lease.lock().as_ref().map_or(Ok(()), |lease| lease.progress(progress))
+    }
+
     /// Whether the app is stopping. What runs is finished; a handler of long work may return early instead.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
@@ -195,6 +215,18 @@ impl Ctx {
     #[must_use]
     pub fn snoozed(&self) -> Option<Duration> {
         self.attempt.snoozed.get().copied()
+    }
+
+    pub(crate) fn set_result(&self, result: Bytes) {
+        *self.attempt.result.lock() = Some(result);
+    }
+
+    pub(crate) fn result(&self) -> Option<Bytes> {
+        self.attempt.result.lock().clone()
+    }
+
+    pub(crate) fn watch(&self, watched: Arc<Unpoisoned<Watched>>) {
+        self.attempt.watched.get_or_init(|| watched);
     }
 
     pub(crate) fn note_snooze(&self, delay: Duration) {

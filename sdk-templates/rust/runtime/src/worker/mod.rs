@@ -51,6 +51,8 @@ pub struct Worker {
     /// How long a handler may run: at least 1 ms, at most a year.
     pub(crate) timeout: Option<Duration>,
     pub(crate) on_undecodable: OnUndecodable,
+    /// Its acks have what the handler returns.
+    pub(crate) returns_results: bool,
     pub(crate) check: fn(&States) -> Result<(), MissingState>,
     pub(crate) handle: fn(Ctx) -> Attempting,
 }
@@ -67,7 +69,18 @@ impl Worker {
         handle: fn(Ctx) -> Attempting,
     ) -> Worker {
         let (options, place) = (ConsumeOptions::default(), Location::caller());
-        Worker { name, place, queue, contract: None, options, timeout: None, on_undecodable: OnUndecodable::default(), check, handle }
+        Worker {
+            name,
+            place,
+            queue,
+            contract: None,
+            options,
+            timeout: None,
+            on_undecodable: OnUndecodable::default(),
+            returns_results: false,
+            check,
+            handle,
+        }
     }
 
     #[doc(hidden)]
@@ -124,6 +137,13 @@ impl Worker {
     #[must_use]
     pub fn on_undecodable(mut self, policy: OnUndecodable) -> Worker {
         self.on_undecodable = policy;
+        self
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn returns_results(mut self, does: bool) -> Worker {
+        self.returns_results = does;
         self
     }
 

@@ -12,6 +12,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::shared::Shared;
 use crate::subscription::Subscription;
+use crate::subscription_buffer::SubscriptionBuffer;
 use crate::worker::Worker;
 use crate::worker::ctx::Ctx;
 use crate::worker::handlers::Handlers;
@@ -36,7 +37,9 @@ impl Running {
         let reads = worker.contract.and_then(|contract| contract.reads);
         // A prefetch that the user has chosen stays as it is.
         let adaptive = worker.options.prefetch == 0;
-        let subscription = client.consume_reading(worker.queue, worker.consume_options(), reads, adaptive).await?;
+        let mut buffer = SubscriptionBuffer::new(client.next_subscription(), worker.queue.into());
+        buffer.returns_results = worker.returns_results;
+        let subscription = Subscription::open(client, Arc::new(buffer), worker.consume_options(), reads, adaptive).await?;
         let group = subscription.group().into();
         Ok(Running { worker: Arc::new(worker), shared: Arc::clone(client.shared()), subscription, group, states })
     }

@@ -1,4 +1,4 @@
-//! Messages of the contracts in `tests/contracts`, as far as the tests of workers need them.
+//! Messages of the contracts in `tests/contracts` and `tests/reports`, as far as the tests of workers need them.
 
 #[derive(Clone, PartialEq)]
 #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
@@ -21,4 +21,26 @@ pub(crate) struct QuoteRequest {
 #[qwerq::message("shop.v1.Quote", schema = "tests/contracts")]
 pub(crate) struct Quote {
     pub(crate) cents: i64,
+}
+
+#[derive(Clone, PartialEq)]
+#[qwerq::queue("reports", result = Report, schema = "tests/reports")]
+pub(crate) struct ReportRequest {
+    pub(crate) month: String,
+}
+
+pub(crate) fn month(month: &str) -> ReportRequest {
+    ReportRequest { month: month.to_owned() }
+}
+
+#[derive(Clone, PartialEq)]
+#[qwerq::message("shop.v1.Report", schema = "tests/reports")]
+pub(crate) struct Report {
+    pub(crate) orders: u32,
+}
+
+#[derive(Clone, PartialEq)]
+#[qwerq::queue("pages", schema = "tests/reports")]
+pub(crate) struct Page {
+    pub(crate) number: u32,
 }

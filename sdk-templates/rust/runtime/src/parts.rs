@@ -1,0 +1,187 @@
+//! A set of parts and the message that follows them: one call that publishes both, and the counts that the message comes with.
+//!
+//! The comment of `Parts` in `wire.proto` has the steps.
+
+use std::time::Duration;
+
+use qwerq_proto::ErrorCode;
+use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER};
+
+use crate::delivery::Delivery;
+use crate::error::Error;
+use crate::flow_control::check_length;
+use crate::message::{Headers, Message, PublishOptions, Published};
+use crate::publish_all::{BatchError, KEY_BYTES_MAX, Outgoing};
+use crate::publisher::Publisher;
+use crate::queue::{Queue, encode, encode_item};
+use crate::worker::ctx::Ctx;
+
+/// How the parts had ended when the message that waited for them fell due.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartCounts {
+    /// All parts.
+    pub count: u32,
+    /// Those that were acknowledged.
+    pub acknowledged: u32,
+    /// Those that became dead letters, were dropped or have expired.
+    pub failed: u32,
+    /// Those that had not ended at the deadline.
+    pub missing: u32,
+}
+
+impl PartCounts {
+    /// The counts in a message's headers; `None`: it has not waited for parts.
+    #[must_use]
+    pub fn of(headers: &Headers) -> Option<PartCounts> {
+        let number = |name: &str| headers.get(name)?.parse::<u32>().ok();
+        Some(PartCounts {
+            count: number(COUNT_HEADER)?,
+            acknowledged: number(ACKNOWLEDGED_HEADER)?,
+            failed: number(FAILED_HEADER)?,
+            missing: number(MISSING_HEADER)?,
+        })
+    }
+}
+
+impl Delivery {
+    /// How its parts have ended; `None`: it has not waited for parts.
+    #[must_use]
+    pub fn parts(&self) -> Option<PartCounts> {
+        PartCounts::of(&self.headers)
+    }
+}
+
+impl Ctx {
+    /// How the message's parts have ended; `None`: it has not waited for parts.
+    #[must_use]
+    pub fn parts(&self) -> Option<PartCounts> {
+        PartCounts::of(self.headers())
+    }
+}
+
+/// The message that follows a set of parts. [`Queue::after_parts`] makes it.
+#[derive(Debug, Clone)]
+#[must_use = "nothing is published before `publish_parts`"]
+pub struct AfterParts {
+    publisher: Publisher,
+    message: Message,
+    key: String,
+    deadline: Duration,
+    group: Option<String>,
+}
+
+impl AfterParts {
+    /// The consumer group that ends the parts. It is needed if their queue has several.
+    pub fn group(mut self, group: impl Into<String>) -> AfterParts {
+        self.group = Some(group.into());
+        self
+    }
+
+    /// Replaces the message's other options. With the idempotency key `K`, part 7 gets `K/7` unless it has a key of its own.
+    pub fn with(mut self, options: PublishOptions) -> AfterParts {
+        self.message.options = options;
+        self
+    }
+}
+
+/// The receipts of [`Queue::publish_parts`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PublishedParts {
+    /// That of the message that follows the parts.
+    pub after: Published,
+    /// Those of the parts, in their order.
+    pub parts: Vec<Published>,
+}
+
+/// Why a set of parts was not published whole.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum PartsError {
+    /// No part was sent: an option is wrong, or the message that follows the parts was not confirmed.
+    #[error(transparent)]
+    NotBegun(#[from] Error),
+    /// Some parts were not published. Repeat the call, or the message comes at its deadline and counts them as missing.
+    #[error("{error}; repeat the call, or these parts are missing at the deadline")]
+    Parts {
+        /// The receipt of the message that follows the parts.
+        after: Box<Published>,
+        /// The result of each part.
+        #[source]
+        error: BatchError,
+    },
+}
+
+/// The first failure.
+impl From<PartsError> for Error {
+    fn from(error: PartsError) -> Error {
+        match error {
+            PartsError::NotBegun(error) => error,
+            PartsError::Parts { error, .. } => error.into(),
+        }
+    }
+}
+
+impl Publisher {
+    /// A message for this queue that follows a set of parts; see [`Queue::after_parts`].
+    pub fn after_parts(&self, message: Message, key: impl Into<String>, deadline: Duration) -> AfterParts {
+        AfterParts { publisher: self.clone(), message, key: key.into(), deadline, group: None }
+    }
+
+    /// Publishes parts to this queue, and the message that follows them; see [`Queue::publish_parts`].
+    ///
+    /// # Errors
+    /// See [`PartsError`].
+    pub async fn publish_parts(&self, parts: impl IntoIterator<Item = Message>, after: AfterParts) -> Result<PublishedParts, PartsError> {
+        let AfterParts { publisher, mut message, key, deadline, group } = after;
+        let mut parts: Vec<Message> = parts.into_iter().collect();
+        let shared_key = message.options.idempotency_key.clone().filter(|key| !key.is_empty());
+        for (index, part) in (0_u32..).zip(&mut parts) {
+            part.options = std::mem::take(&mut part.options).part_of(publisher.queue(), &key, index, None);
+            if let (None, Some(shared_key)) = (&part.options.idempotency_key, &shared_key) {
+                let own = format!("{shared_key}/{index}");
+                check_length("idempotency key of a part", &own, KEY_BYTES_MAX)?;
+                part.options.idempotency_key = Some(own);
+            }
+            self.client().check(part)?;
+        }
+        let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
+        message.options = message.options.delay(deadline).delay_key(&key).parts(count, group.as_deref());
+        let after = publisher.publish(message).await?;
+        if let Some(violation) = &after.dead_lettered {
+            let text = format!("the message that follows the parts became a dead letter, so no part was sent: {}", violation.message);
+            return Err(Error::local(ErrorCode::SchemaViolation, text).into());
+        }
+        let id = Some(after.id);
+        let bound = (0_u32..)
+            .zip(parts)
+            .map(|(index, Message { payload, options })| Message { payload, options: options.part_of(publisher.queue(), &key, index, id) });
+        match self.publish_all(bound.collect::<Vec<_>>()).await {
+            Ok(parts) => Ok(PublishedParts { after, parts }),
+            Err(error) => Err(PartsError::Parts { after: Box::new(after), error }),
+        }
+    }
+}
+
+impl<M: prost::Message + Default> Queue<M> {
+    /// A message for this queue that is due when all parts of [`Queue::publish_parts`] have ended, or else after `deadline`. `key` is its
+    /// delay key, and names the set.
+    pub fn after_parts(&self, message: &M, key: impl Into<String>, deadline: Duration) -> AfterParts {
+        self.publisher().after_parts(encode(message), key, deadline)
+    }
+
+    /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a message, or a message and its options.
+    /// After a failure repeat the whole call: each part counts once.
+    ///
+    /// # Errors
+    /// See [`PartsError`].
+    pub async fn publish_parts<'m, I>(&self, parts: I, after: AfterParts) -> Result<PublishedParts, PartsError>
+    where
+        I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
+        M: 'm,
+    {
+        let parts: Vec<Message> = parts.into_iter().map(encode_item).collect();
+        self.publisher().publish_parts(parts, after).await
+    }
+}

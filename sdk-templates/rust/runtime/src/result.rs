@@ -1,0 +1,147 @@
+//! Results: what a handler returns with its ack, and the typed handle of a queue whose contract has a result type.
+//!
+//! `tracking` reads results again.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use qwerq_proto::{ErrorCode, RESULT_BYTES_MAX};
+
+use crate::client::Client;
+use crate::contract::ResultContract;
+use crate::delivery::Delivery;
+use crate::error::{DecodeError, Error};
+use crate::feature;
+use crate::id::MessageId;
+use crate::lease::{Confirmation, Lease};
+use crate::queue::{Queue, Typed};
+use crate::settlement::{Say, Settlement};
+use crate::tracking::MessageStatus;
+
+/// What an older broker lacks.
+pub(crate) const RESULTS: &str = "results";
+
+/// A result on its way to the broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AckResult {
+    pub(crate) payload: Bytes,
+    /// The fingerprint of the handler's contract.
+    pub(crate) contract: Option<[u8; 32]>,
+}
+
+/// Why a result is too large, if it is. Its message becomes a dead letter at once, because a retry would do the work again.
+pub(crate) fn too_large(result: &[u8]) -> Option<String> {
+    let bytes = result.len();
+    (bytes > RESULT_BYTES_MAX)
+        .then(|| format!("the result has {bytes} bytes, and the limit is {RESULT_BYTES_MAX}; store it elsewhere, and return where it is"))
+}
+
+/// Acknowledges with a result, or rejects the message if that is too large. `None`: there is no lease, or it has ended.
+fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, Error> {
+    let Some(lease) = lease else { return Ok(None) };
+    if !lease.has_0_1_1() {
+        return Err(feature::unsupported(RESULTS, false));
+    }
+    if let Some(reason) = too_large(&result.payload) {
+        lease.settle(Settlement::Reject { reason: reason.clone() });
+        return Err(Error::local(ErrorCode::MessageTooLarge, reason));
+    }
+    Ok(lease.say_confirmed(Say::Result(Box::new(result))).ok())
+}
+
+impl Delivery {
+    /// The message is done, and its record keeps `result` for [`Client::wait`]. Does not wait for the broker. A result that breaks the
+    /// contract makes the message a dead letter, and the client logs that.
+    ///
+    /// # Errors
+    /// `message-too-large` above 64 KiB; the message is rejected then. `unsupported` if the broker is too old; it is left to its lease then.
+    pub fn ack_with(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
+        ack(self.take_lease(), AckResult { payload: result.into(), contract: None }).map(drop)
+    }
+
+    /// The same; returns when that is durable.
+    ///
+    /// # Errors
+    /// Those of [`Delivery::ack_with`] and [`Delivery::ack_confirmed`], and `schema-violation`.
+    pub async fn ack_with_confirmed(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
+        let Some(lease) = self.take_lease() else { return Ok(()) };
+        ack(Some(lease), AckResult { payload: result.into(), contract: None })?.ok_or_else(Error::stale_lease)?.wait().await
+    }
+}
+
+/// A [`Queue`] of messages of type `M` whose handlers return results of type `R`. It has all methods of that queue. Cheap to clone.
+pub struct ResultQueue<M, R> {
+    queue: Queue<M>,
+    result_type: &'static str,
+    result: PhantomData<fn() -> R>,
+}
+
+impl Client {
+    /// A typed handle to the queue of contract `C`, with its results.
+    #[must_use]
+    pub fn result_queue<C: ResultContract>(&self) -> ResultQueue<C::Message, C::Result> {
+        ResultQueue { queue: self.queue::<C>(), result_type: C::RESULT_TYPE, result: PhantomData }
+    }
+}
+
+impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R> {
+    /// Acknowledges a message of a loop with its result. A function under `#[qwerq::consumer]` returns the result instead.
+    ///
+    /// # Errors
+    /// See [`Delivery::ack_with`].
+    pub fn ack(&self, mut message: Typed<M>, result: &R) -> Result<(), Error> {
+        let result = AckResult { payload: result.encode_to_vec().into(), contract: self.contract().known_fingerprint() };
+        ack(message.delivery.take_lease(), result).map(drop)
+    }
+
+    /// Where the message with that id stands, with its decoded result.
+    ///
+    /// # Errors
+    /// See [`Client::message_status`]; [`Error::Decode`].
+    pub async fn status(&self, id: MessageId, group: Option<&str>) -> Result<MessageStatus<R>, Error> {
+        self.queue.status(id, group).await?.decoded(|result| self.decode_result(result))
+    }
+
+    /// Waits until the message with that id is acknowledged, and gives its result. `None`: the ack had none.
+    ///
+    /// # Errors
+    /// See [`Client::wait`]; [`Error::Decode`].
+    pub async fn wait(&self, id: MessageId, timeout: Duration, group: Option<&str>) -> Result<Option<R>, Error> {
+        self.queue.wait(id, timeout, group).await?.map(|result| self.decode_result(result)).transpose()
+    }
+
+    fn decode_result(&self, result: Bytes) -> Result<R, Error> {
+        let (queue, message_type) = (self.contract().queue.to_owned(), self.result_type.to_owned());
+        R::decode(result).map_err(|source| Error::Decode(Arc::new(DecodeError { queue, seq: 0, message_type, source })))
+    }
+}
+
+impl<M, R> Deref for ResultQueue<M, R> {
+    type Target = Queue<M>;
+
+    fn deref(&self) -> &Queue<M> {
+        &self.queue
+    }
+}
+
+impl<M, R> From<ResultQueue<M, R>> for Queue<M> {
+    fn from(queue: ResultQueue<M, R>) -> Queue<M> {
+        queue.queue
+    }
+}
+
+impl<M, R> Clone for ResultQueue<M, R> {
+    fn clone(&self) -> ResultQueue<M, R> {
+        ResultQueue { queue: self.queue.clone(), result_type: self.result_type, result: PhantomData }
+    }
+}
+
+impl<M, R> fmt::Debug for ResultQueue<M, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ResultQueue").field("queue", &self.queue).field("result_type", &self.result_type).finish()
+    }
+}
