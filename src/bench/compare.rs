@@ -83,9 +83,10 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         | Scenario::Tls
         | Scenario::Sqs
         | Scenario::BareLog
+        | Scenario::Records
+        | Scenario::Find
         | Scenario::Sizes => {
-            let failure =
-                Failure::usage("--compare does not measure monitoring, outage, fairness, lanes, contracts, tls, sqs, bare-log and sizes");
+            let failure = Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
             return Err(failure.next_step(
                 "name publish, round-trip, groups, keys, latency, call, cluster, memory or stalls with --scenario, and a size with --payload-bytes",
             ));

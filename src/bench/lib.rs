@@ -27,6 +27,7 @@ mod outage;
 mod pairs;
 mod process;
 mod publish;
+mod records;
 mod round_trip;
 mod scenario;
 mod single;
@@ -78,7 +79,7 @@ Examples:
 /// The flags of the command.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure; can be repeated [default: all but bare-log, sizes and stalls]
+    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, records and find]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
     /// Bytes of a message's payload
@@ -105,7 +106,7 @@ pub struct BenchArgs {
     /// How long each scenario sends
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration::parse)]
     duration: Duration,
-    /// Send this number of messages instead of sending for a time. For stalls, fairness, lanes and memory: the backlog; everything else is in proportion
+    /// Send this number of messages instead of sending for a time. For stalls, fairness, lanes and memory: the backlog, for find: the records; everything else is in proportion
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = setting::count::<u64>)]
     messages: Option<u64>,
     /// Only with a contract
@@ -196,6 +197,7 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
             keys: args.keys,
             rate: args.rate.map(f64::from),
             until,
+            keeps_records: false,
         },
         sample: Sample::new(args.payload_bytes)?,
         contracts: match (args.contract, args.no_contract) {

@@ -24,6 +24,8 @@ pub(crate) struct Load {
     /// Messages a second over all connections; none: as fast as it goes.
     pub(crate) rate: Option<f64>,
     pub(crate) until: Until,
+    /// Its queues keep a record of each finished message.
+    pub(crate) keeps_records: bool,
 }
 
 /// When a run ends.
@@ -154,6 +156,9 @@ impl Load {
         let client = target.connect(1).await?;
         for queue in self.queue_names() {
             target.fresh_queue(&client, &queue).await?;
+            if self.keeps_records {
+                client.update_queue(&queue, crate::records::options()).await?;
+            }
             if contract {
                 sample.register(&client, &queue).await?;
             }
@@ -288,8 +293,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_run_of_messages_ends_with_the_last() {
-        let load =
-            Load { payload_bytes: 1, window: 1, connections: 2, queues: 1, groups: 1, keys: 0, rate: None, until: Until::Messages(101) };
+        let load = Load {
+            payload_bytes: 1,
+            window: 1,
+            connections: 2,
+            queues: 1,
+            groups: 1,
+            keys: 0,
+            rate: None,
+            until: Until::Messages(101),
+            keeps_records: false,
+        };
         let mut pace = load.pace();
         assert_eq!((pace.due(50).await, pace.due(50).await), (50, 1));
         assert_eq!(pace.due(50).await, 0);
@@ -306,6 +320,7 @@ mod tests {
             keys: 0,
             rate: Some(1e6),
             until: Until::Messages(20),
+            keeps_records: false,
         };
         let mut pace = load.pace();
         let mut total = 0;

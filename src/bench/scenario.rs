@@ -64,12 +64,16 @@ pub(crate) enum Scenario {
     Sizes,
     /// How long a publish waits while others disconnect, list, delete and so on, with 5 million messages and 100,000 queues
     Stalls,
+    /// Round trips with records of finished messages against those without, in alternating pairs
+    Records,
+    /// How long find takes among 5 million records, and the memory of a record
+    Find,
 }
 
 impl Scenario {
     /// Whether it is left out unless it is named.
     pub(crate) fn is_special(self) -> bool {
-        matches!(self, Scenario::BareLog | Scenario::Sizes | Scenario::Stalls)
+        matches!(self, Scenario::BareLog | Scenario::Sizes | Scenario::Stalls | Scenario::Records | Scenario::Find)
     }
 
     /// Whether it kills its broker, reads its memory or starts several: that takes a process that the bench has started.
@@ -85,6 +89,7 @@ impl Scenario {
                 | Scenario::Tls
                 | Scenario::Sqs
                 | Scenario::Stalls
+                | Scenario::Find
         )
     }
 
@@ -173,6 +178,8 @@ impl Bench {
             Scenario::BareLog => self.bare_log(figures),
             Scenario::Sizes => self.sizes(figures).await,
             Scenario::Stalls => self.stalls(figures).await,
+            Scenario::Records => self.records(figures).await,
+            Scenario::Find => self.find(figures).await,
         }
     }
 

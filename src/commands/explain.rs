@@ -78,7 +78,7 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
 fn next_step(explanation: &Explanation, broker: &BrokerArgs) -> String {
     match (&explanation.next, explanation.cause.as_str()) {
         (Some(next), _) => broker.for_same_broker(&next.command),
-        (None, "idle" | "settled" | "settling" | "ready" | "expired" | "delayed" | "filtering") => "nothing to do".to_owned(),
+        (None, "idle" | "finished" | "settled" | "settling" | "ready" | "expired" | "delayed" | "filtering") => "nothing to do".to_owned(),
         // A broker of an older version suggests nothing either.
         (None, _) => "the broker has no suggestion".to_owned(),
     }

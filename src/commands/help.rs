@@ -9,7 +9,7 @@ use super::Arguments;
 /// Each command stands under one heading.
 pub(super) const GROUPS: [(&str, &[&str]); 3] = [
     ("Every day", &["demo", "serve", "apply", "gen", "publish", "consume", "call", "queue", "contract", "group", "schedule"]),
-    ("On call", &["status", "explain", "message", "dlq", "peek", "cancel", "lane", "audit"]),
+    ("On call", &["status", "explain", "find", "message", "dlq", "peek", "cancel", "lane", "audit"]),
     (
         "Operating",
         &["cluster", "token", "cert", "health", "backup", "restore", "export", "doctor", "compact", "bench", "completions", "man"],

@@ -19,6 +19,7 @@ mod dlq;
 mod doctor;
 mod explain;
 mod export;
+mod find;
 mod r#gen;
 mod group;
 mod health;
@@ -121,6 +122,9 @@ pub(crate) enum Command {
     /// Explain why a message, an ordering key or a group is waiting
     #[command(after_help = explain::EXAMPLES)]
     Explain(explain::ExplainArgs),
+    /// Show what happened to a message, in all queues and every state
+    #[command(after_help = find::EXAMPLES)]
+    Find(find::FindArgs),
     /// Show, add and remove nodes, and choose the leader
     #[command(after_help = cluster::EXAMPLES)]
     Cluster(cluster::ClusterArgs),
@@ -184,6 +188,7 @@ impl Command {
             Command::Call(args) => call::run(args),
             Command::Status(args) => status::run(args),
             Command::Explain(args) => explain::run(args),
+            Command::Find(args) => find::run(args),
             Command::Cluster(args) => cluster::run(args),
             Command::Token(args) => token::run(args),
             Command::Audit(args) => audit::run(args),

@@ -1,7 +1,9 @@
 //! `qwer-q peek`: stored messages to stdout, one JSON object a line, without leasing them.
 
 use clap::Args;
+use qwerq_proto::wire;
 
+use crate::broker::records::RecordPages;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::message_option::parse_delay_key;
@@ -22,6 +24,7 @@ Examples:
   qwer-q peek orders
   qwer-q peek orders -n 1 --from-seq 1200 | jq .body
   qwer-q peek orders --where 'total_cents > 10000'
+  qwer-q peek orders --finished --where 'customer == \"ada\"' | jq .result
   qwer-q peek reminders --delayed -n 100
   qwer-q peek reminders --delayed --delay-key order-17 | jq -r .due_at
   qwer-q peek orders.dlq";
@@ -45,6 +48,9 @@ pub(crate) struct PeekArgs {
     /// Show only the delayed message with this delay key
     #[arg(long, value_name = "KEY", conflicts_with = "from_seq", value_parser = parse_delay_key)]
     delay_key: Option<String>,
+    /// Show the records of finished messages instead, the newest first
+    #[arg(long, conflicts_with_all = ["from_seq", "delayed", "delay_key"])]
+    finished: bool,
     /// Print one JSON object per message; this is the default
     #[arg(long)]
     json: bool,
@@ -54,6 +60,7 @@ pub(crate) struct PeekArgs {
 
 pub(crate) fn run(args: PeekArgs) -> Result<(), Failure> {
     match args.filter.clone() {
+        _ if args.finished => broker::block_on(peek_finished(args)),
         Some(expression) => broker::block_on(search(args, expression)),
         None if args.delayed || args.delay_key.is_some() => broker::block_on(peek_delayed(args)),
         None => broker::block_on(peek(args)),
@@ -79,6 +86,21 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
         left = left.saturating_sub(lines.len() as u64);
         // Publishers may be faster than the search, so it ends where the queue ended at its first step.
         next = step.next_seq.filter(|next| *next < *end.get_or_insert(next.saturating_add(step.searched.left)));
+    }
+    Ok(())
+}
+
+async fn peek_finished(args: PeekArgs) -> Result<(), Failure> {
+    let client = args.broker.connect().await?;
+    let (mut output, mut contracts) = (Output::stdout(), MessageLines::default());
+    let list = wire::RecordList { queue: args.queue.to_string(), filter: args.filter.unwrap_or_default(), ..wire::RecordList::default() };
+    let mut pages = RecordPages::new(list, args.count);
+    while let Some(records) = pages.next_page(&client).await? {
+        let mut lines = Vec::new();
+        for record in &records {
+            lines.push(contracts.tracked_line(&client, &args.queue, record).await?);
+        }
+        pages.report.print(&mut output, &lines)?;
     }
     Ok(())
 }

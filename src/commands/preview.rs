@@ -2,6 +2,8 @@
 //!
 //! It is no command. The commands never ask, because scripts use them.
 
+use std::time::SystemTime;
+
 use qwerq::{Client, ErrorCode};
 use qwerq_proto::{change_effect, wire};
 
@@ -24,9 +26,16 @@ pub(super) async fn counts(client: &Client, change: wire::ChangePreview) -> Vec<
     client.preview_change(change).await.map(|effect| sentences(&effect)).unwrap_or_default()
 }
 
+/// The records that a change of options erases, in sentences. There are none if the broker will refuse the change.
+pub(super) async fn erased_records(client: &Client, change: &wire::ChangePreview) -> Vec<String> {
+    let Some(changes) = change.options.as_ref().filter(|changes| change_effect::may_erase_records(changes)) else { return Vec::new() };
+    client.queue_info(&change.queue).await.map(|queue| change_effect::of_records(changes, &queue, SystemTime::now())).unwrap_or_default()
+}
+
 /// `--dry-run`. `subject` is what would be updated.
 pub(super) async fn dry_run(client: &Client, subject: &str, change: wire::ChangePreview) -> Result<(), Failure> {
     let (queue, group) = (change.queue.clone(), change.groups.first().map(|group| group.group.clone()));
+    let erased = erased_records(client, &change).await;
     let effect = match client.preview_change(change).await {
         Ok(effect) => effect,
         Err(error) if error.code() == Some(ErrorCode::Unsupported) && error.refusal().is_none_or(|it| it.detail("node").is_none()) => {
@@ -39,5 +48,5 @@ pub(super) async fn dry_run(client: &Client, subject: &str, change: wire::Change
     say(format!("{subject} would be updated"))?;
     let counts =
         Some(sentences(&effect)).filter(|counts| !counts.is_empty()).unwrap_or_else(|| vec!["no group loses a message".to_owned()]);
-    counts.iter().chain(&effect.notes).try_for_each(say)
+    counts.iter().chain(&erased).chain(&effect.notes).try_for_each(say)
 }

@@ -27,7 +27,7 @@ use qwerq_cli::input::interruption::Interruption;
 use qwerq_cli::output::{self, Output};
 use qwerq_cli::server::{Server, chain, ready_line};
 use shop::Shop;
-use story::{PAST_S, STEP_S};
+use story::{ORDER, PAST_S, STEP_S};
 
 /// What `--help` says below the flags.
 pub const EXAMPLES: &str = "\
@@ -133,6 +133,7 @@ Or ask in another terminal:
   qwer-q status
   qwer-q queue list
   qwer-q dlq list refunds --by-error
+  qwer-q find {ORDER}
 
 Ctrl-C ends the demo and removes its data.",
         ready_line(addresses)

@@ -10,7 +10,10 @@ use qwerq_codegen::compile::compile_texts;
 use qwerq_proto::{Opcode, wire};
 
 use crate::connection::Connection;
-use crate::story::{BLOCKED_KEY, Habit, NEW_CONTRACT_S, QUEUES, Queue, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error};
+use crate::story::{
+    BLOCKED_KEY, Habit, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES, Queue, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker,
+    outage_error,
+};
 
 const CONTRACTS: &str = include_str!("shop.proto");
 const CUSTOMERS: [&str; 7] = ["ada", "ben", "chen", "dara", "emil", "fatima", "gus"];
@@ -42,14 +45,15 @@ impl Shop {
         for queue in &QUEUES {
             let mut options = wire::QueueOptions::default();
             (queue.options)(&mut options);
-            // The field of the lanes must be in a contract first.
-            let lanes = wire::QueueOptions { lane_by: options.lane_by.take(), ..wire::QueueOptions::default() };
+            // The fields that options name must be in a contract first.
+            let fields =
+                wire::QueueOptions { lane_by: options.lane_by.take(), find_by: options.find_by.take(), ..wire::QueueOptions::default() };
             storefront.ask(Opcode::QueueCreate, &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) })?;
             storefront.ask(Opcode::SchemaRegister, &for_queue(&contract, queue))?;
-            if lanes.lane_by.is_some() {
+            if fields != wire::QueueOptions::default() {
                 storefront.ask(
                     Opcode::QueueUpdate,
-                    &wire::QueueUpdate { name: queue.name.to_owned(), options: Some(lanes), ..wire::QueueUpdate::default() },
+                    &wire::QueueUpdate { name: queue.name.to_owned(), options: Some(fields), ..wire::QueueUpdate::default() },
                 )?;
             }
         }
@@ -86,7 +90,11 @@ impl Shop {
         for (at, queue) in (0..).zip(&QUEUES) {
             // On average this is the queue's rate.
             let count = (queue.per_minute * STEP_S + scatter(self.now_s * 16 + at) % 60) / 60;
-            let items: Vec<_> = (self.made..self.made + count).map(|number| message(queue, number)).collect();
+            let numbered = |number| message(queue, &format!("{}-{number}", &queue.name[..1]), number);
+            let mut items: Vec<_> = (self.made..self.made + count).map(numbered).collect();
+            if matches!((queue.name, self.now_s), ("orders", ORDER_S) | ("payments", PAYMENT_S)) {
+                items.push(message(queue, ORDER, ORDER_S));
+            }
             self.made += count;
             if !items.is_empty() {
                 storefront.send(Opcode::Publish, &wire::Publish { queue: queue.name.to_owned(), items, ..wire::Publish::default() });
@@ -121,7 +129,10 @@ impl Service {
             for message in std::mem::take(&mut connection.inbox) {
                 let lease = vec![message.lease_id.clone()];
                 match &worker.habit {
+                    Habit::Bills => bill(connection, &message),
                     Habit::Hangs(from_s) if now_s >= *from_s && self.troubled.is_none() => {
+                        let (lease_id, text) = (message.lease_id.clone(), "rendering page 2 of 5".to_owned());
+                        connection.send(Opcode::Progress, &wire::Progress { lease_id, confirm: true, percent: 40, text });
                         connection.hangs_on = Some(message.lease_id.clone());
                         self.troubled = Some(message);
                     }
@@ -146,6 +157,18 @@ impl Service {
             }
         }
         Ok(())
+    }
+}
+
+fn bill(connection: &mut Connection, order: &wire::Delivered) {
+    let (lease, mut id, mut result) = (vec![order.lease_id.clone()], Vec::new(), Vec::new());
+    string::encode(1, &ORDER.to_owned(), &mut id);
+    match (1..).zip(ORDER_ERRORS).find(|(attempt, _)| *attempt == order.attempt && order.payload.starts_with(&id)) {
+        Some((_, error)) => connection.send(Opcode::Nack, &settle(lease, error.to_owned())),
+        None => {
+            string::encode(1, &format!("inv-{}", 20_000 + order.seq), &mut result);
+            connection.send(Opcode::Ack, &wire::Settle { result: Some(result.into()), ..settle(lease, String::new()) });
+        }
     }
 }
 
@@ -183,14 +206,21 @@ fn contract(text: &str) -> wire::SchemaRegister {
 }
 
 fn for_queue(contract: &wire::SchemaRegister, queue: &Queue) -> wire::SchemaRegister {
-    wire::SchemaRegister { queue: queue.name.to_owned(), message_type: format!("shop.v1.{}", queue.message_type), ..contract.clone() }
+    let result_type = if queue.name == "orders" { "shop.v1.Billed" } else { "" }.to_owned();
+    wire::SchemaRegister {
+        queue: queue.name.to_owned(),
+        message_type: format!("shop.v1.{}", queue.message_type),
+        result_type,
+        ..contract.clone()
+    }
 }
 
-fn message(queue: &Queue, number: u64) -> wire::PublishItem {
+/// `number` chooses its other fields.
+fn message(queue: &Queue, id: &str, number: u64) -> wire::PublishItem {
     let (is_stock, chance) = (queue.name == "stock", scatter(number));
     let subject = if is_stock { SKUS } else { CUSTOMERS }[(chance % 7) as usize].to_owned();
     let mut payload = Vec::new();
-    string::encode(1, &format!("{}-{number}", &queue.name[..1]), &mut payload);
+    string::encode(1, &id.to_owned(), &mut payload);
     string::encode(2, &subject, &mut payload);
     int64::encode(3, &(490 + chance % 200 * 100).cast_signed(), &mut payload);
     let ordering_key = if is_stock { subject } else { String::new() };

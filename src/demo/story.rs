@@ -19,6 +19,18 @@ pub(crate) const NEW_CONTRACT_S: u64 = 22 * MINUTE;
 /// The ordering key that one message blocks.
 pub(crate) const BLOCKED_KEY: &str = "sku-9017";
 
+/// The id of the order that fails twice, and of its payment.
+pub(crate) const ORDER: &str = "4711";
+
+/// Then that order is placed.
+pub(crate) const ORDER_S: u64 = 24 * MINUTE;
+
+/// Then it is paid.
+pub(crate) const PAYMENT_S: u64 = ORDER_S + 40;
+
+/// Why its attempts fail.
+pub(crate) const ORDER_ERRORS: [&str; 2] = ["tax service answered 503 Service Unavailable", "timeout after 5000 ms: POST /v1/tax"];
+
 const MINUTE: u64 = 60;
 const ALWAYS: u64 = u64::MAX;
 
@@ -31,8 +43,16 @@ pub(crate) struct Queue {
 }
 
 pub(crate) const QUEUES: [Queue; 9] = [
-    Queue { name: "orders", message_type: "Order", per_minute: 70, options: |options| options.lane_by = Some("customer".to_owned()) },
-    Queue { name: "payments", message_type: "Payment", per_minute: 40, options: |_| {} },
+    Queue {
+        name: "orders",
+        message_type: "Order",
+        per_minute: 70,
+        options: |options| {
+            keep_records(options);
+            options.lane_by = Some("customer".to_owned());
+        },
+    },
+    Queue { name: "payments", message_type: "Payment", per_minute: 40, options: keep_records },
     Queue { name: "stock", message_type: "Reservation", per_minute: 30, options: |options| options.max_deliveries = Some(1_000) },
     Queue { name: "invoices", message_type: "Invoice", per_minute: 12, options: |_| {} },
     Queue { name: "mails", message_type: "Mail", per_minute: 54, options: |_| {} },
@@ -46,6 +66,10 @@ pub(crate) const QUEUES: [Queue; 9] = [
         options: |options| (options.mode, options.max_messages) = (Some("stream".to_owned()), Some(10_000)),
     },
 ];
+
+fn keep_records(options: &mut QueueOptions) {
+    (options.keep_finished_ms, options.find_by) = (Some(24 * 60 * MINUTE * 1_000), Some("id".to_owned()));
+}
 
 /// A service that consumes.
 pub(crate) struct Worker {
@@ -61,9 +85,11 @@ pub(crate) struct Worker {
 pub(crate) enum Habit {
     /// It acknowledges each message at once.
     Healthy,
+    /// The same, with an invoice as the result. But it fails on [`ORDER`] with each of [`ORDER_ERRORS`] first.
+    Bills,
     /// It takes a whole step for each message, one at a time.
     Slow,
-    /// It never finishes the first message that it gets from this time on.
+    /// It never finishes the first message that it gets from this time on, and reports once how far it is.
     Hangs(u64),
     /// It fails again and again on the first message of [`BLOCKED_KEY`] from this time on.
     Blocks(u64),
@@ -74,7 +100,7 @@ pub(crate) enum Habit {
 pub(crate) static WORKERS: [Worker; 10] = [
     Worker { client: "mailer-0", queue: "mails", group: "mailer", until_s: ALWAYS, habit: Habit::Slow },
     Worker { client: "mailer-1", queue: "mails", group: "mailer", until_s: 4 * MINUTE, habit: Habit::Slow },
-    Worker { client: "billing-0", queue: "orders", group: "billing", until_s: ALWAYS, habit: Habit::Healthy },
+    Worker { client: "billing-0", queue: "orders", group: "billing", until_s: ALWAYS, habit: Habit::Bills },
     Worker { client: "ledger-0", queue: "payments", group: "ledger", until_s: ALWAYS, habit: Habit::Healthy },
     Worker { client: "warehouse-0", queue: "stock", group: "warehouse", until_s: ALWAYS, habit: Habit::Blocks(9 * MINUTE) },
     Worker { client: "pdf-0", queue: "invoices", group: "pdf", until_s: ALWAYS, habit: Habit::Hangs(20 * MINUTE + 30) },

@@ -15,7 +15,7 @@ export function startCandidates() {
 
 async function judge(form, verb, command) {
   const queue = form.dataset.queue;
-  const { message_type, reply_type, path, text } = Object.fromEntries(new FormData(form));
+  const { message_type, reply_type, result_type, path, text } = Object.fromEntries(new FormData(form));
   const output = form.querySelector("output");
   const buttons = [...form.querySelectorAll("button")];
   if (verb === "register" && !(await confirmed(queue, "This becomes the queue's active contract, if it keeps the rule. Type the queue's name to go on:", command))) return;
@@ -23,6 +23,7 @@ async function judge(form, verb, command) {
   try {
     const body = { message_type, root: path, files: { ...(await imports(queue)), [path]: text } };
     if (reply_type !== "") body.reply_type = reply_type;
+    if (result_type !== "") body.result_type = result_type;
     const suffix = verb === "check" ? "/check" : "";
     const answer = await send("POST", `/api/v1/schemas/${encodeURIComponent(queue)}${suffix}`, body);
     if (verb === "register") {

@@ -60,7 +60,7 @@ document.addEventListener("keydown", (event) => {
 showTheme(theme());
 localize(document);
 // A link to a dead letter opens it.
-if (/^#letter-\d+$/.test(location.hash)) document.querySelector(location.hash)?.setAttribute("open", "");
+if (/^#(letter|record)-\d+$/.test(location.hash)) document.querySelector(location.hash)?.setAttribute("open", "");
 startActions();
 startCommands();
 startCharts();

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
+use qwerq_json::Progress;
 use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -21,6 +22,8 @@ pub(super) struct StateView {
     pub(super) attempt: u32,
     pub(super) consumer: String,
     pub(super) waits_in_client: bool,
+    /// What its handler has reported last.
+    pub(super) progress: Option<Progress>,
     pub(super) held_since: Time,
     pub(super) next_try: Time,
     /// The oldest first.
@@ -59,6 +62,7 @@ pub(super) fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
         attempt: state.attempt,
         consumer: state.consumer,
         waits_in_client: state.waits_in_client,
+        progress: Progress::new(state.percent, state.progress_text),
         failures: state.failures.into_iter().map(failure).collect(),
     }
 }

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use qwerq_contracts::bundled;
+use qwerq_contracts::{Answer, bundled};
 use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -70,6 +70,7 @@ struct ContractPage {
     clients: Vec<ClientView>,
     message_type: String,
     reply_type: String,
+    result_type: String,
     path: String,
 }
 
@@ -112,6 +113,7 @@ pub(super) async fn contract(mut visit: Visit, QueueName(name): QueueName, Asked
         clients: clients.clients.into_iter().map(client).collect(),
         message_type: current.message_type,
         reply_type: current.reply_type,
+        result_type: current.result_type,
         head,
     }))
 }
@@ -122,9 +124,10 @@ fn version_view(version: wire::SchemaVersion, shown: u32, older: Option<u32>) ->
         (false, true) => ("retired", "warn"),
         (false, false) => ("accepted", ""),
     };
-    let types = match version.reply_type.is_empty() {
-        true => version.message_type,
-        false => format!("{} → {}", version.message_type, version.reply_type),
+    let types = match Answer::of(&version.reply_type, &version.result_type) {
+        Answer::None => version.message_type,
+        Answer::Reply(reply) => format!("{} → {reply}", version.message_type),
+        Answer::Result(result) => format!("{} → {result} (result)", version.message_type),
     };
     VersionView {
         number: version.version,

@@ -25,7 +25,8 @@ pub(super) struct Shown {
 struct Row {
     queue: String,
     message_type: String,
-    reply_type: String,
+    /// The type of its replies or results.
+    answer: String,
     version: u32,
     registered_at: Time,
     registered_by: String,
@@ -76,7 +77,7 @@ fn row(version: wire::SchemaVersion) -> Row {
         registered_at: Time::at(version.registered_at_ms),
         queue: version.queue,
         message_type: version.message_type,
-        reply_type: version.reply_type,
+        answer: if version.result_type.is_empty() { version.reply_type } else { format!("{} (result)", version.result_type) },
         version: version.version,
         registered_by: version.registered_by,
     }

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use similar::{ChangeTag, TextDiff};
 use utoipa::IntoParams;
 
-use qwerq_contracts::bundled;
 use qwerq_contracts::compatibility::{Change, Layer, Version, compare};
+use qwerq_contracts::{Answer, bundled};
 
 use super::asked::{Asked, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
@@ -100,8 +100,7 @@ fn number(response: &wire::SchemaResponse) -> u32 {
 
 fn linked(response: &wire::SchemaResponse) -> Option<Version> {
     let version = response.version.as_ref()?;
-    let reply = Some(version.reply_type.as_str()).filter(|name| !name.is_empty());
-    Version::compile(&response.descriptor_set, &version.message_type, reply).ok()
+    Version::compile(&response.descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type)).ok()
 }
 
 fn finding(change: &Change) -> FindingView {

@@ -48,6 +48,7 @@ mod state;
 mod status;
 mod streams;
 mod time;
+mod timeline;
 mod visit;
 
 use qwerq_http::HttpState;

@@ -4,6 +4,7 @@
 
 use askama::Template;
 use qwerq_broker::token::Right;
+use qwerq_json::Findings;
 use qwerq_proto::{ErrorCode, op, wire};
 
 use super::attempts::{self, StateView};
@@ -16,6 +17,7 @@ use super::queue_head::QueueHead;
 use super::search::{self, Progress, Search};
 use super::state::State;
 use super::time::{Time, now_ms};
+use super::timeline::{self, Timeline};
 use super::visit::Visit;
 
 /// Messages of one page.
@@ -40,6 +42,8 @@ struct Found {
     due_at_ms: u64,
     /// Where it stands in the group that has begun it.
     begun: Option<wire::MessageState>,
+    /// How it has ended.
+    record: Option<wire::Tracked>,
 }
 
 impl From<wire::Delivered> for Found {
@@ -76,7 +80,9 @@ impl Step {
             let with_error = |found: &Found| {
                 let mut message = found.message.clone();
                 let failures = found.begun.iter().flat_map(|begun| &begun.failures);
-                message.headers.extend(failures.map(|failure| wire::Header { name: String::new(), value: failure.error.clone() }));
+                let failures = failures.chain(found.record.iter().flat_map(|record| &record.failures)).map(|failure| &failure.error);
+                let errors = failures.chain(found.record.iter().map(|record| &record.error));
+                message.headers.extend(errors.map(|error| wire::Header { name: String::new(), value: error.clone() }));
                 message
             };
             let messages = read.iter().map(with_error).collect();
@@ -93,6 +99,7 @@ struct Row {
     message: MessageView,
     due: Time,
     begun: Option<StateView>,
+    ended: Option<Timeline>,
 }
 
 #[derive(Template)]
@@ -101,6 +108,8 @@ struct Messages<'a> {
     head: &'a QueueHead,
     state: State,
     may_cancel: bool,
+    /// How to switch on the records, in the list of a queue that keeps none.
+    advice: Option<String>,
     rows: Vec<Row>,
     progress: Option<Progress>,
     pager: Pager,
@@ -121,26 +130,34 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State,
             previous: step.previous.as_ref().map(link),
             previous_text,
             next: step.next.as_ref().map(link),
-            next_text: "Later",
+            next_text: if state == State::Finished { "Earlier" } else { "Later" },
             ..pager
         };
     }
-    let is_first = [&listing.shown.from, &listing.shown.after, &listing.query.typed].iter().all(|given| given.is_empty());
+    let is_first =
+        [&listing.shown.from, &listing.shown.after, &listing.shown.before, &listing.query.typed].iter().all(|given| given.is_empty());
     let bytes: usize = step.found.iter().map(|found| found.message.payload.len()).sum();
-    let renews = is_first && progress.is_none() && state != State::Stored && bytes <= RENEWED_BYTES_MAX;
+    let renews = is_first && progress.is_none() && !matches!(state, State::Stored | State::Finished) && bytes <= RENEWED_BYTES_MAX;
     let is_empty = step.found.is_empty() && step.next.is_none() && progress.as_ref().is_none_or(|progress| progress.unevaluated == 0);
     let (mut contracts, mut rows) = (PageContracts::of(&head.name), Vec::new());
-    for Found { message, due_at_ms, begun } in step.found {
+    for Found { message, due_at_ms, begun, record } in step.found {
+        if let Some(record) = record {
+            let id = format!("record-{}", record.record());
+            let (message, ended) = timeline::view(visit, &mut contracts, &head.name, record).await;
+            rows.push(Row { id, message, due: Time::default(), begun: None, ended: Some(ended) });
+            continue;
+        }
         let message = contracts.view(visit, message).await;
         let id = match &begun {
             Some(begun) => format!("{}-{}-{}", state.words().name, message.seq, begun.group),
             None if state == State::Delayed => format!("delayed-{}-{due_at_ms}", message.id),
             None => format!("message-{}", message.seq),
         };
-        rows.push(Row { id, message, due: Time::short(due_at_ms), begun: begun.map(|begun| attempts::view(head, begun)) });
+        rows.push(Row { id, message, due: Time::short(due_at_ms), begun: begun.map(|begun| attempts::view(head, begun)), ended: None });
     }
     let may_cancel = visit.caller().who.may(Right::Publish, &head.name);
-    List { state, html: fragment(&Messages { head, state, may_cancel, rows, progress, pager }), is_empty, renews }
+    let advice = (state == State::Finished && listing.queue.records.is_none()).then(|| Findings::advice(&head.name));
+    List { state, html: fragment(&Messages { head, state, may_cancel, advice, rows, progress, pager }), is_empty, renews }
 }
 
 /// The search for lists that the broker cannot filter. `None`: all messages are wanted.
@@ -207,6 +224,36 @@ pub(super) async fn begun(visit: &mut Visit, listing: &Listing<'_>, state: State
         if step.is_full() || step.is_cut_short {
             return Ok(Step { next: Some(format!("after={}", encoded(&after))), ..step });
         }
+    }
+}
+
+/// The records of finished messages, the newest first.
+pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result<Step, ErrorPage> {
+    let query = listing.query;
+    let search = query.has_text().then(|| query.search());
+    let mut request = wire::RecordList {
+        queue: listing.queue.name.clone(),
+        filter: query.condition.clone(),
+        before: listing.shown.before.trim().parse().ok(),
+        max: if search.is_some() { SEARCHED_AT_ONCE } else { ROWS },
+        ..wire::RecordList::default()
+    };
+    let mut step = Step { previous: request.before.map(|_| String::new()), ..Step::default() };
+    loop {
+        let page = visit.ask(op::RecordList, &request).await?;
+        let found =
+            |record: wire::Tracked| Found { message: record.message.clone().unwrap_or_default(), record: Some(record), ..Found::default() };
+        let read = page.records.into_iter().map(found).collect();
+        step.next = page.next.map(|next| format!("before={next}"));
+        if let Some(searched) = page.searched {
+            // The broker has applied the expression, in one bounded step.
+            return Ok(Step { found: read, searched, ..step });
+        }
+        step.add(visit, &request.queue, search.as_ref(), read).await;
+        if step.next.is_none() || step.is_full() {
+            return Ok(step);
+        }
+        request.before = page.next;
     }
 }
 

@@ -40,6 +40,8 @@ struct OptionsPage {
     facts: Vec<(&'static str, String)>,
     made: Time,
     depth: String,
+    /// How many records it has; `None`: it keeps none.
+    records: Option<String>,
 }
 
 /// The options of a queue
@@ -66,7 +68,7 @@ pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) 
     shown.retain(|option| {
         option.name != "mode" && !(is_dlq && matches!(option.name, "on_failure" | "dead_letter_queue" | "message_ttl_ms" | "delay_ms"))
     });
-    shown.retain(|option| !(is_dlq && is_about_lanes(option.name)));
+    shown.retain(|option| !(is_dlq && (is_about_lanes(option.name) || is_about_records(option.name) || option.name == "find_by")));
     Ok(page(&OptionsPage {
         frame: visit.frame(format!("Options of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
         head,
@@ -74,7 +76,12 @@ pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) 
         facts,
         made: Time::at(queue.created_at_ms),
         depth: count(queue.depth),
+        records: queue.records.map(|records| count(records.count)),
     }))
+}
+
+fn is_about_records(option: &str) -> bool {
+    option.starts_with("keep_finished")
 }
 
 /// What the new queue is to be.
@@ -117,7 +124,7 @@ fn is_about_lanes(option: &str) -> bool {
 pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
     let is_stream = options.mode() == "stream";
     let mut options = given(options);
-    options.retain(|(option, _)| !(is_stream && is_about_lanes(option.name)));
+    options.retain(|(option, _)| !(is_stream && (is_about_lanes(option.name) || is_about_records(option.name))));
     options.sort_by_key(|(option, _)| option.number);
     let view = |(option, value): (&QueueOption, Value)| OptionView {
         name: option.name,

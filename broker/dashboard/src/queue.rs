@@ -19,6 +19,7 @@ use super::queue_head::{QueueHead, Tab};
 use super::refusals::{self, RefusalView};
 use super::state::{Count, Counts, State};
 use super::status::StatusView;
+use super::time::Time;
 use super::visit::Visit;
 use super::{dead_letters, groups, messages};
 
@@ -30,7 +31,7 @@ const TROUBLES: u32 = 10;
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead` or `stored`. Empty: the most urgent one, or all for a search.
+    /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead`, `finished` or `stored`. Empty: the most urgent one, or all for a search.
     state: String,
     /// Search: text, an expression, `key:KEY`, `delay-key:KEY`, `from:POSITION` or `where:EXPRESSION`.
     pub(super) q: String,
@@ -46,7 +47,7 @@ pub(super) struct Shown {
     pub(super) condition: String,
     /// First position of a list.
     pub(super) from: String,
-    /// Search: only before this position.
+    /// Search, and finished messages: only before this position or record.
     pub(super) before: String,
     /// Where the page before has ended, in a list that is not ordered by position.
     pub(super) after: String,
@@ -118,6 +119,8 @@ struct QueuePage<'a> {
     charts: Vec<Chart>,
     stored: String,
     size: String,
+    /// How far back its records reach.
+    records_since: Time,
 }
 
 impl QueuePage<'_> {
@@ -217,6 +220,7 @@ async fn show(mut visit: Visit, name: String, shown: Shown, of_path: Option<Stat
         history,
         stored: of_limit(queue.depth, options.max_messages, count),
         size: of_limit(queue.bytes, options.max_bytes, bytes),
+        records_since: Time::at(queue.records.map_or(0, |records| records.oldest_ms())),
         frame: visit.frame(name, if head.is_stream { Section::Streams } else { Section::Queues }),
         head: &head,
     }))
@@ -236,6 +240,7 @@ async fn lists(visit: &mut Visit, listing: &Listing<'_>, current: Option<State>)
             State::Delayed => messages::delayed(visit, listing).await?,
             State::Waiting | State::Stored => messages::stored(visit, listing, state).await?,
             State::InFlight | State::Retrying => messages::begun(visit, listing, state).await?,
+            State::Finished => messages::finished(visit, listing).await?,
             State::Dead => {
                 lists.push(dead_letters::list(visit, listing).await?);
                 continue;

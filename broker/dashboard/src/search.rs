@@ -3,13 +3,12 @@
 //! One request scans a limited number of messages and says where to continue. `assets/search.js` repeats the request until it is stopped.
 //! The shard returns few messages at a time, and a separate thread decodes them.
 
-use bytes::Bytes;
 use qwerq_broker::quantity::{count, counted};
 use qwerq_contracts::{Filter, Unknown};
 use qwerq_proto::{op, wire};
 
 use super::frame::ErrorPage;
-use super::message::{PageContracts, Readable, id_text, parse_id, searched};
+use super::message::{PageContracts, Readable, id_text, searched};
 use super::state::State;
 use super::time::now_ms;
 use super::visit::Visit;
@@ -31,8 +30,6 @@ pub(super) struct Search {
     key: String,
     /// The text in the forms in which payloads may have it; none: any.
     texts: Vec<String>,
-    /// A message with this id is taken whatever else it has.
-    id: Option<Bytes>,
     filter: Option<Filter>,
 }
 
@@ -112,12 +109,7 @@ impl Search {
         let mut texts = vec![plain(text), plain(&escaped[1..escaped.len() - 1])];
         texts.dedup();
         texts.retain(|text| !text.is_empty());
-        Search { key: key.to_owned(), texts, id: None, filter: None }
-    }
-
-    /// For text that is an ordering key or a message id.
-    pub(super) fn key_or_id(text: &str) -> Search {
-        Search { key: text.to_owned(), texts: Vec::new(), id: parse_id(text.trim()), filter: None }
+        Search { key: key.to_owned(), texts, filter: None }
     }
 
     pub(super) fn with_filter(self, filter: Filter) -> Search {
@@ -166,7 +158,7 @@ impl Search {
         let is_anywhere =
             || has(&searched(&message.payload, readable)) || headers() || has(&message.ordering_key) || has(&id_text(&message.id));
         let has_key = self.key.is_empty() || message.ordering_key == self.key;
-        self.id.as_ref() == Some(&message.id) || has_key && (self.texts.is_empty() || is_anywhere())
+        has_key && (self.texts.is_empty() || is_anywhere())
     }
 }
 

@@ -19,13 +19,16 @@ pub(super) enum State {
     /// It has failed or was snoozed, and its next attempt is not due yet.
     Retrying,
     Dead,
+    /// A group has ended it, and the queue has a record of that.
+    Finished,
 }
 
 /// In the order of a message's life.
-const ALL: [State; 6] = [State::Delayed, State::Waiting, State::Stored, State::InFlight, State::Retrying, State::Dead];
+const ALL: [State; 7] = [State::Delayed, State::Waiting, State::Stored, State::InFlight, State::Retrying, State::Dead, State::Finished];
 
 /// A page opens with the first of these states that has messages.
-const MOST_URGENT_FIRST: [State; 6] = [State::Retrying, State::Dead, State::Waiting, State::Stored, State::InFlight, State::Delayed];
+const MOST_URGENT_FIRST: [State; 7] =
+    [State::Retrying, State::Dead, State::Waiting, State::Stored, State::InFlight, State::Delayed, State::Finished];
 
 /// The words for a state.
 pub(super) struct Words {
@@ -45,6 +48,7 @@ impl State {
             State::InFlight => ("in-flight", "In flight", "No message is in flight."),
             State::Retrying => ("retrying", "Retrying", "No message is retrying."),
             State::Dead => ("dead", "Dead", "No dead letters."),
+            State::Finished => ("finished", "Finished", "No records of finished messages."),
         };
         Words { name, title, none }
     }
@@ -61,7 +65,7 @@ impl State {
     pub(super) fn applies_to(self, head: &QueueHead) -> bool {
         let is_dlq = name::is_dlq(&head.name);
         match self {
-            State::Waiting => !head.is_stream && !is_dlq,
+            State::Waiting | State::Finished => !head.is_stream && !is_dlq,
             State::Stored => head.is_stream || is_dlq,
             State::Delayed | State::Dead => !is_dlq,
             State::InFlight | State::Retrying => true,
@@ -75,6 +79,8 @@ pub(super) struct Count {
     messages: u64,
     /// There may be more.
     is_partial: bool,
+    /// The queue does not keep these messages.
+    is_off: bool,
 }
 
 impl Count {
@@ -83,6 +89,9 @@ impl Count {
     }
 
     pub(super) fn text(&self) -> String {
+        if self.is_off {
+            return "off".to_owned();
+        }
         count(self.messages) + if self.is_partial { "+" } else { "" }
     }
 }
@@ -107,8 +116,17 @@ impl Counts {
             State::InFlight => queue.in_flight,
             State::Retrying => queue.backing_off,
             State::Dead => dead,
+            State::Finished => queue.records.map_or(0, |records| records.count),
         };
-        Counts(ALL.map(|state| Count { state, messages: messages(state), is_partial: state == State::Dead && has_more_dead }).into())
+        Counts(
+            ALL.map(|state| Count {
+                state,
+                messages: messages(state),
+                is_partial: state == State::Dead && has_more_dead,
+                is_off: state == State::Finished && queue.records.is_none(),
+            })
+            .into(),
+        )
     }
 
     pub(super) fn messages(&self, state: State) -> u64 {

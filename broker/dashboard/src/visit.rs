@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use prost_reflect::MessageDescriptor;
 use qwerq_broker::front_end::{Broker, Caller, LocalSession, Role};
 use qwerq_broker::token::Right;
 use qwerq_http::HttpState;
@@ -90,6 +91,11 @@ impl Visit {
         let version = if version == 0 { contract.active() } else { contract.version(version) }?;
         let typed = self.state.contracts().version(&mut self.session, queue, version.version).await;
         Some(Readable { version: Arc::clone(version), message: typed.map(|typed| typed.types.message.clone()) })
+    }
+
+    /// The type of the results in a version of the contract of `queue`.
+    pub(super) async fn result_type(&mut self, queue: &str, version: u32) -> Option<MessageDescriptor> {
+        self.state.contracts().version(&mut self.session, queue, version).await?.types.result.clone()
     }
 
     /// Who visits.

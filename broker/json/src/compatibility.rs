@@ -36,6 +36,10 @@ pub struct Verdict {
     pub rules: Option<String>,
     /// Value rules that have no effect, each with its place and the reason.
     pub rule_warnings: Vec<String>,
+    /// Sentences for people, for example that the queue keeps no records and so no results.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub notes: Vec<String>,
 }
 
 impl From<wire::SchemaResponse> for Verdict {
@@ -55,6 +59,7 @@ impl From<wire::SchemaResponse> for Verdict {
             value_rules: response.value_rules,
             rules: Some(response.rules),
             rule_warnings: response.rule_warnings,
+            notes: response.notes,
         }
     }
 }

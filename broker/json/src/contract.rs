@@ -26,6 +26,8 @@ pub struct SchemaVersion {
     pub message_type: String,
     /// Full name of the type of replies, when the queue can be called.
     pub reply_type: Option<String>,
+    /// Full name of the type of the results in acks.
+    pub result_type: Option<String>,
     /// SHA-256 of the content, in hexadecimal.
     pub fingerprint: String,
     /// When it was registered.
@@ -46,6 +48,7 @@ impl From<wire::SchemaVersion> for SchemaVersion {
             version: version.version,
             message_type: version.message_type,
             reply_type: non_empty(version.reply_type),
+            result_type: non_empty(version.result_type),
             fingerprint: hex::encode(&version.fingerprint),
             registered_at: format_ms(version.registered_at_ms),
             registered_by: version.registered_by,

@@ -9,6 +9,7 @@ mod cluster;
 mod compatibility;
 mod contract;
 mod dead_letter;
+mod findings;
 mod group;
 mod history;
 mod message;
@@ -19,13 +20,16 @@ mod queue_options;
 mod refusal;
 mod schedule;
 mod status;
+mod timeline;
 mod token;
+mod tracked;
 
 pub use audit::{AuditChange, AuditRecord};
 pub use cluster::{Cluster, ClusterMember, role_of};
 pub use compatibility::{Finding, FindingClient, SchemaChange, Verdict, level};
 pub use contract::{Schema, SchemaClient, SchemaDiff, SchemaVersion, Source, TextChange};
 pub use dead_letter::{Letter, LetterKind, Purged, Redriven, Searched};
+pub use findings::Findings;
 pub use group::{Group, GroupEffect, Lane, Pause};
 pub use history::{History, HistoryMark, HistoryStep};
 pub use message::{CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers, id_text};
@@ -36,7 +40,9 @@ pub use queue_options::{QueueOptions, option_schema};
 pub use refusal::Refusal;
 pub use schedule::{MissedTimes, Schedule, ScheduleMessage, ScheduleRun};
 pub use status::{Explanation, Remedy, Status, Trouble};
+pub use timeline::{Event, cause_of};
 pub use token::{Secret, Token, TokenRight};
+pub use tracked::{MessageStatus, Progress, Records, TrackedMessage};
 
 /// The protocol has an empty text where JSON has null.
 #[inline]

@@ -193,6 +193,13 @@ impl Payload {
             None => raw(None),
         }
     }
+
+    /// For people: its JSON, or else its text, or else its base64.
+    #[must_use]
+    pub fn words(&self) -> String {
+        let json = self.body.as_ref().and_then(|body| serde_json::to_string(body).ok());
+        json.or_else(|| self.payload_text.clone()).or_else(|| self.payload_base64.clone()).unwrap_or_default()
+    }
 }
 
 /// The result of a publish.

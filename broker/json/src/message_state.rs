@@ -5,8 +5,7 @@ use qwerq_proto::wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::id_text;
-use crate::non_empty;
+use crate::{Progress, id_text, non_empty};
 
 /// The state of a message in a group.
 #[derive(Debug, Serialize, ToSchema)]
@@ -41,6 +40,8 @@ pub struct MessageState {
     pub last_error: Option<String>,
     /// Its last failed attempts since the broker started, the oldest first. A list has only the last one.
     pub failures: Vec<FailedAttempt>,
+    /// What the handler of the running attempt has reported last.
+    pub progress: Option<Progress>,
 }
 
 /// An attempt that has failed.
@@ -60,15 +61,20 @@ pub struct FailedAttempt {
     pub error: Option<String>,
 }
 
-impl From<wire::MessageState> for MessageState {
-    fn from(state: wire::MessageState) -> MessageState {
-        let failure = |failed: wire::FailedAttempt| FailedAttempt {
+impl From<wire::FailedAttempt> for FailedAttempt {
+    fn from(failed: wire::FailedAttempt) -> FailedAttempt {
+        FailedAttempt {
             attempt: failed.attempt,
             at: format_ms(failed.at_ms),
             consumer: non_empty(failed.consumer),
             how: failed.how,
             error: non_empty(failed.error),
-        };
+        }
+    }
+}
+
+impl From<wire::MessageState> for MessageState {
+    fn from(state: wire::MessageState) -> MessageState {
         MessageState {
             group: state.group,
             seq: state.seq,
@@ -82,7 +88,8 @@ impl From<wire::MessageState> for MessageState {
             held_since: state.held_since_ms.map(format_ms),
             next_try: state.next_try_ms.map(format_ms),
             last_error: state.failures.last().and_then(|last| non_empty(last.error.clone())),
-            failures: state.failures.into_iter().map(failure).collect(),
+            failures: state.failures.into_iter().map(FailedAttempt::from).collect(),
+            progress: Progress::new(state.percent, state.progress_text),
         }
     }
 }

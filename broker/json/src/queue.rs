@@ -5,7 +5,7 @@ use qwerq_proto::wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::{Group, Pause, QueueOptions, SchemaVersion};
+use crate::{Group, Pause, QueueOptions, Records, SchemaVersion};
 
 /// A queue or stream, as it is now.
 #[derive(Debug, Serialize, ToSchema)]
@@ -33,6 +33,8 @@ pub struct Queue {
     pub unmatched: u64,
     /// Those of them that it has dropped. The others became dead letters.
     pub unmatched_dropped: u64,
+    /// The records of its finished messages. Null: it keeps none.
+    pub records: Option<Records>,
     /// Position of the oldest message that is still there.
     pub first_seq: u64,
     /// Position that the next message gets.
@@ -66,6 +68,7 @@ impl Queue {
             oldest_wait_ms: queue.oldest_wait_ms,
             unmatched: queue.unmatched,
             unmatched_dropped: queue.unmatched_dropped,
+            records: queue.records.map(Records::from),
             paused: controls.pause.is_some(),
             pauses: controls.pause.into_iter().map(Pause::from).collect(),
             name: queue.name,

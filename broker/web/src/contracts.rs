@@ -25,6 +25,8 @@ pub struct Types {
     pub message: MessageDescriptor,
     /// The type of replies.
     pub reply: Option<MessageDescriptor>,
+    /// The type of the results in acks.
+    pub result: Option<MessageDescriptor>,
 }
 
 /// A version whose types are known.
@@ -109,9 +111,17 @@ impl Typed {
     /// # Errors
     /// `schema-violation`, or `invalid-argument` for too many entries.
     pub fn decode(&self, json: &[u8]) -> Result<Bytes, wire::Error> {
+        self.decode_as(&self.types.message, json)
+    }
+
+    /// The same for another type of this version, such as its result.
+    ///
+    /// # Errors
+    /// See [`Typed::decode`].
+    pub fn decode_as(&self, descriptor: &MessageDescriptor, json: &[u8]) -> Result<Bytes, wire::Error> {
         crate::json_lists::check_payload(json)?;
-        json::decode(&self.types.message, json)
-            .map_err(|error| violation(&error).detail("type", self.types.message.full_name()).detail("version", self.version.version))
+        json::decode(descriptor, json)
+            .map_err(|error| violation(&error).detail("type", descriptor.full_name()).detail("version", self.version.version))
     }
 
     /// The fingerprint that a publisher names to be validated against this version.
@@ -130,5 +140,6 @@ fn types(schema: &wire::SchemaResponse) -> Result<Types, String> {
     let version = schema.version.as_ref().ok_or("it has no version")?;
     let message = message_descriptor(&schema.descriptor_set, &version.message_type).map_err(|error| error.to_string())?;
     let reply = message.parent_pool().get_message_by_name(&version.reply_type);
-    Ok(Types { message, reply })
+    let result = message.parent_pool().get_message_by_name(&version.result_type);
+    Ok(Types { message, reply, result })
 }

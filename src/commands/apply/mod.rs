@@ -32,7 +32,7 @@ use crate::output::annotation::Where;
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
 It judges the whole file before its first change. It lists what the file does not name, and leaves that alone without --prune. It deletes no \
-queue, group or message.
+queue, group or message, and says if a change erases records.
 
 Exit codes: 0 the broker matches the file, 1 failed or refused, 2 wrong usage or a wrong file, 3 cannot reach the broker, 4 with --dry-run: \
 something differs.

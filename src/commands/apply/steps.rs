@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use qwerq::{Client, NewSchema, StartAt, Target};
+use qwerq::{Client, StartAt, Target};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::broker::setup::{HOLDING_GROUP, pipelined};
@@ -22,7 +22,7 @@ pub(super) enum Phase {
     /// Changes or removes what the new contract would break.
     Clear,
     Contract,
-    /// The field of the lanes, and the labels.
+    /// The fields of `lane_by` and `find_by`, and the labels.
     Lanes,
     /// They come before new filters, so that a message which a filter drops is there for them.
     NewGroups,
@@ -40,7 +40,7 @@ pub(super) enum Step {
     UpdateQueue(Box<wire::QueueOptions>),
     /// The labels to set, and the names of those to remove.
     UpdateLabels(Vec<wire::Header>, Vec<String>),
-    Register(NewSchema),
+    Register(wire::SchemaRegister),
     /// Creates the group that keeps all messages.
     Hold,
     /// Deletes it.
@@ -115,7 +115,7 @@ impl Step {
             Step::CreateQueue(options) => client.create_queue(queue, (**options).clone()).await.map(drop),
             Step::UpdateQueue(options) => client.update_queue(queue, (**options).clone()).await.map(drop),
             Step::UpdateLabels(set, removed) => client.update_labels(queue, set.clone(), removed.clone()).await.map(drop),
-            Step::Register(schema) => client.register_schema(schema.clone()).await.map(drop),
+            Step::Register(schema) => client.register_contract(schema).await.map(drop),
             Step::Hold => client.create_group(queue, HOLDING_GROUP, StartAt::Beginning).await,
             Step::Release => client.delete_group(queue, HOLDING_GROUP).await,
             Step::CreateGroup(name, from, changes) => match (&changes.filter, changes.set.clone()) {

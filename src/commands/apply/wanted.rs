@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use qwerq::{NewSchema, StartAt};
+use qwerq::StartAt;
 use qwerq_codegen::config::{Carried, Config, GroupConfig, Options, QueueConfig, ScheduleConfig};
 use qwerq_codegen::diagnostic::Place;
 use qwerq_contracts::Fingerprint;
@@ -38,7 +38,7 @@ pub(super) type GivenOption = (&'static QueueOption, Given<Option<wire::QueueOpt
 pub(super) struct Queue {
     pub(super) name: String,
     pub(super) place: Place,
-    pub(super) contract: Option<Given<(NewSchema, Fingerprint)>>,
+    pub(super) contract: Option<Given<(wire::SchemaRegister, Fingerprint)>>,
     pub(super) options: Vec<GivenOption>,
     /// `None`: the file names no attribute or tag of SQS.
     pub(super) sqs: Option<Given<Declared>>,
@@ -128,12 +128,13 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// The queues of one table, which are several for a service.
-    fn queues(&mut self, table: &QueueConfig, contracts: &[(NewSchema, Fingerprint)]) -> Vec<Queue> {
+    fn queues(&mut self, table: &QueueConfig, contracts: &[(wire::SchemaRegister, Fingerprint)]) -> Vec<Queue> {
         let type_name = table.carried.as_ref().map(|(Carried::Message { message: name, .. } | Carried::Service(name))| name);
         let Some(place) = table.name.as_ref().or(type_name).map(|name| self.config.place(name)) else { return Vec::new() };
         let named: Vec<_> = match (type_name, &table.name) {
             (Some(type_name), _) => {
-                let given = |contract: &(NewSchema, Fingerprint)| Given { value: contract.clone(), place: self.config.place(type_name) };
+                let given =
+                    |contract: &(wire::SchemaRegister, Fingerprint)| Given { value: contract.clone(), place: self.config.place(type_name) };
                 contracts.iter().map(|contract| (contract.0.queue.clone(), Some(given(contract)))).collect()
             }
             (None, name) => name.iter().map(|name| (name.get_ref().clone(), None)).collect(),

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use qwerq_contracts::compatibility::is_break;
-use qwerq_proto::{DEAD_LETTER_RULE, FILTER_RULE, LANE_RULE, SCHEDULE_RULE};
+use qwerq_proto::{DEAD_LETTER_RULE, FILTER_RULE, FIND_RULE, LANE_RULE, SCHEDULE_RULE, wire};
 
 use super::protected::{self, ProtectedArgs};
 use super::source::FileArgs;
@@ -24,6 +24,9 @@ pub(super) struct CheckArgs {
     /// Full name of the reply type, for a queue that can be called
     #[arg(long, value_name = "TYPE")]
     reply: Option<String>,
+    /// Full name of the type that a handler returns with its ack
+    #[arg(long, value_name = "TYPE", conflicts_with = "reply")]
+    result: Option<String>,
     /// Also check this number of the newest stored messages and dead letters against the new version
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     last: Option<u32>,
@@ -37,7 +40,10 @@ pub(super) struct CheckArgs {
 }
 
 pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
-    let candidate = qwerq::NewSchema { dry_run: true, ..args.file.message(&args.queue, &args.message, args.reply.as_deref())? };
+    let candidate = wire::SchemaRegister {
+        dry_run: true,
+        ..args.file.message(&args.queue, &args.message, args.reply.as_deref(), args.result.as_deref())?
+    };
     let client = args.broker.connect().await?;
     let checked =
         args.protected.register(&client, candidate.clone(), None).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
@@ -75,6 +81,9 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
     match (checked.refused, refused_messages) {
         (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == LANE_RULE) => {
             Err(Failure::failed(format!("the candidate lacks the field `{}`, which gives the lane", first.path)).next_step(&first.instead))
+        }
+        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == FIND_RULE) => {
+            Err(Failure::failed(format!("the candidate lacks the field `{}` of --find-by", first.path)).next_step(&first.instead))
         }
         (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == SCHEDULE_RULE) => {
             Err(Failure::failed(format!("the candidate refuses the message of {}", first.path)).next_step(&first.instead))

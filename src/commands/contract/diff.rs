@@ -2,6 +2,7 @@
 
 use clap::Args;
 use qwerq::{Client, Schema, SourceFile};
+use qwerq_contracts::Answer;
 use qwerq_contracts::compatibility::{Change, Layer, Rule, Version, compare};
 use qwerq_json::{SchemaChange, SchemaDiff, TextChange, level};
 use qwerq_proto::printable;
@@ -60,8 +61,8 @@ async fn fetch(client: &Client, queue: &str, version: Option<u32>) -> Result<Sch
 }
 
 fn linked(schema: &Schema) -> Result<Version, Failure> {
-    let reply = Some(schema.version.reply_type.as_str()).filter(|reply| !reply.is_empty());
-    Version::compile(&schema.descriptor_set, &schema.version.message_type, reply)
+    let answer = Answer::of(&schema.version.reply_type, &schema.version.result_type);
+    Version::compile(&schema.descriptor_set, &schema.version.message_type, answer)
         .map_err(|error| Failure::failed(format!("cannot read version {}: {error}", schema.version.version)))
 }
 

@@ -20,7 +20,18 @@ pub(crate) fn print(findings: &[SchemaFinding], output: &mut Output) -> Result<(
 /// The verdict on a candidate for programs.
 pub(super) fn verdict(schema: &Schema) -> Verdict {
     let Schema {
-        version, existed, findings, compatibility, refused, trusted, untrusted_because, value_rules, rules, rule_warnings, ..
+        version,
+        existed,
+        findings,
+        compatibility,
+        refused,
+        trusted,
+        untrusted_because,
+        value_rules,
+        rules,
+        rule_warnings,
+        notes,
+        ..
     } = schema.clone();
     let response = wire::SchemaResponse {
         version: Some(version),
@@ -32,6 +43,7 @@ pub(super) fn verdict(schema: &Schema) -> Verdict {
         untrusted_because,
         value_rules,
         rule_warnings,
+        notes,
         ..wire::SchemaResponse::default()
     };
     Verdict { rules: non_empty(rules), ..response.into() }

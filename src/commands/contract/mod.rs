@@ -56,6 +56,7 @@ enum ContractCommand {
     #[command(after_help = "Examples:\n  qwer-q contract register orders -p shop.proto -m shop.v1.Order\n  \
         qwer-q contract register orders -p shop/v1/order.proto -m shop.v1.Order -I .\n  \
         qwer-q contract register quotes -p shop.proto -m shop.Ask --reply shop.Quote\n  \
+        qwer-q contract register jobs -p shop.proto -m shop.Job --result shop.Report\n  \
         qwer-q contract register -p shop.proto --service shop.Pricing")]
     Register(register::RegisterArgs),
     /// Print a .proto that takes samples of JSON, from a queue or a file; nothing is registered

@@ -1,7 +1,8 @@
 //! `--compatibility-for`: whom a break must hit to refuse a new version.
 
 use clap::{Args, ValueEnum};
-use qwerq::{Client, Error, NewSchema, Schema};
+use qwerq::{Client, Error, Schema};
+use qwerq_proto::wire::SchemaRegister;
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -21,8 +22,9 @@ enum Protected {
 }
 
 impl ProtectedArgs {
-    pub(super) async fn register(self, client: &Client, schema: NewSchema, rules: Option<&str>) -> Result<Schema, Error> {
-        client.register_schema_with_rules(schema, rules, self.compatibility_for == Protected::KnownClients).await
+    pub(super) async fn register(self, client: &Client, schema: SchemaRegister, rules: Option<&str>) -> Result<Schema, Error> {
+        let compatibility_for = if self.compatibility_for == Protected::KnownClients { "known-clients" } else { "" }.to_owned();
+        client.register_contract(&SchemaRegister { compatibility_for, rules: rules.unwrap_or_default().to_owned(), ..schema }).await
     }
 
     pub(super) async fn activate(self, client: &Client, queue: &str, version: u32, force: bool) -> Result<Schema, Error> {

@@ -1,7 +1,8 @@
 //! `contract register`: a candidate becomes a queue's contract, or a service the contracts of several.
 
 use clap::Args;
-use qwerq::{Client, ErrorCode, NewSchema, Schema};
+use qwerq::{Client, ErrorCode, Schema};
+use qwerq_proto::wire::SchemaRegister;
 
 use super::protected::{self, ProtectedArgs};
 use super::source::FileArgs;
@@ -23,9 +24,12 @@ pub(super) struct RegisterArgs {
     /// Full name of the reply type, for a queue that can be called
     #[arg(long, value_name = "TYPE")]
     reply: Option<String>,
+    /// Full name of the type that a handler returns with its ack; the queue keeps results with --keep-finished
+    #[arg(long, value_name = "TYPE", conflicts_with = "reply")]
+    result: Option<String>,
     /// Full name of a service, such as shop.Pricing. Each rpc becomes the contract of a queue that can be called, such as
     /// pricing.get_quote; QUEUE replaces `pricing`
-    #[arg(long, value_name = "SERVICE", conflicts_with_all = ["message", "reply"])]
+    #[arg(long, value_name = "SERVICE", conflicts_with_all = ["message", "reply", "result"])]
     service: Option<String>,
     /// Register the contract although it breaks the compatibility rule
     #[arg(long)]
@@ -54,14 +58,15 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
         refuse_new(&client, &candidates, refusal).await?;
     }
     for candidate in candidates {
-        let candidate = NewSchema { force: args.force, ..candidate };
+        let candidate = SchemaRegister { force: args.force, ..candidate };
         let registered = match args.protected.register(&client, candidate.clone(), rules).await {
             Ok(registered) => registered,
             Err(error) => {
                 let incompatible = error.code() == Some(ErrorCode::SchemaIncompatible);
                 let failure = broker::failure(error, Some(&candidate.queue));
                 if args.json && incompatible {
-                    let checked = args.protected.register(&client, NewSchema { dry_run: true, force: false, ..candidate }, rules).await?;
+                    let checked =
+                        args.protected.register(&client, SchemaRegister { dry_run: true, force: false, ..candidate }, rules).await?;
                     output.json(&finding::verdict(&checked))?;
                 }
                 output.flush()?;
@@ -73,20 +78,20 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-fn candidates(args: &RegisterArgs) -> Result<Vec<NewSchema>, Failure> {
+fn candidates(args: &RegisterArgs) -> Result<Vec<SchemaRegister>, Failure> {
     match (&args.service, &args.queue.0, &args.message) {
         (Some(service), prefix, _) => args.file.service(service, prefix.as_deref()),
-        (None, Some(queue), Some(message)) => Ok(vec![args.file.message(queue, message, args.reply.as_deref())?]),
+        (None, Some(queue), Some(message)) => Ok(vec![args.file.message(queue, message, args.reply.as_deref(), args.result.as_deref())?]),
         (None, None, _) => Err(Failure::usage("the queue is missing").next_step("write `qwer-q contract register QUEUE -p FILE -m TYPE`")),
         (None, _, None) => unreachable!("clap requires it without --service"),
     }
 }
 
 /// A service is registered as a whole or not at all: what the broker would refuse is found before the first rpc is registered.
-async fn check_all(client: &Client, candidates: &[NewSchema], args: &RegisterArgs) -> Result<(), Failure> {
+async fn check_all(client: &Client, candidates: &[SchemaRegister], args: &RegisterArgs) -> Result<(), Failure> {
     let (mut output, force) = (Output::stdout(), args.force);
     for candidate in candidates {
-        let dry_run = NewSchema { dry_run: true, force, ..candidate.clone() };
+        let dry_run = SchemaRegister { dry_run: true, force, ..candidate.clone() };
         let checked = args.protected.register(client, dry_run, args.rules.as_deref()).await;
         let checked = checked.map_err(|error| broker::failure(error, Some(&candidate.queue)))?;
         if checked.refused && !force {
@@ -100,9 +105,9 @@ async fn check_all(client: &Client, candidates: &[NewSchema], args: &RegisterArg
 }
 
 /// A file that breaks a rule gives no new contract; one that the broker has already can be registered again.
-async fn refuse_new(client: &Client, candidates: &[NewSchema], refusal: Failure) -> Result<(), Failure> {
+async fn refuse_new(client: &Client, candidates: &[SchemaRegister], refusal: Failure) -> Result<(), Failure> {
     for candidate in candidates {
-        let checked = client.register_schema(NewSchema { dry_run: true, ..candidate.clone() }).await;
+        let checked = client.register_contract(&SchemaRegister { dry_run: true, ..candidate.clone() }).await;
         let is_known = match checked {
             Ok(checked) => checked.existed,
             Err(error) if error.code() == Some(ErrorCode::SchemaInvalid) => false,
@@ -124,5 +129,6 @@ fn say(registered: &Schema, json: bool, output: &mut Output) -> Result<(), Failu
     output.line(format!("{}: {} is version {} ({news})", version.queue, version.message_type, version.version))?;
     finding::print(&registered.findings, output)?;
     protected::print(registered, output)?;
+    registered.notes.iter().try_for_each(|note| output.line(format!("note: {note}")))?;
     value_rules::print(registered, output)
 }

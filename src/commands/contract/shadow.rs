@@ -1,7 +1,8 @@
 //! The shadow check: a candidate checks stored messages and dead letters, before anybody depends on it.
 
-use qwerq::{Client, NewSchema, Peeked};
-use qwerq_contracts::{Contract, Unknown, Violation, ViolationKind};
+use qwerq::{Client, Peeked};
+use qwerq_contracts::{Answer, Contract, Unknown, Violation, ViolationKind};
+use qwerq_proto::wire::SchemaRegister;
 use qwerq_proto::{ErrorCode, name};
 use serde_json::{Value, json};
 
@@ -36,9 +37,10 @@ struct Refused {
 }
 
 /// Checks the newest `last` messages of the queue and of its dead letter queue. `enforces`: the queue refuses what breaks a value rule.
-pub(super) async fn run(client: &Client, candidate: &NewSchema, last: u32, enforces: bool) -> Result<Shadow, Failure> {
-    let contract = Contract::compile(&candidate.descriptor_set, &candidate.message_type, candidate.reply_type.as_deref())
-        .map_err(|error| Failure::failed(error.to_string()))?;
+pub(super) async fn run(client: &Client, candidate: &SchemaRegister, last: u32, enforces: bool) -> Result<Shadow, Failure> {
+    let contract =
+        Contract::compile(&candidate.descriptor_set, &candidate.message_type, Answer::of(&candidate.reply_type, &candidate.result_type))
+            .map_err(|error| Failure::failed(error.to_string()))?;
     let mut queues = Vec::new();
     for queue in [candidate.queue.clone(), format!("{}{}", candidate.queue, name::DLQ_SUFFIX)] {
         if let Some(checked) = check(client, &contract, queue, last, enforces).await? {

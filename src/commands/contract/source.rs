@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Args;
-use qwerq::{NewSchema, SourceFile};
+use qwerq::SourceFile;
 use qwerq_codegen::compile::{Breach, Compiled, compile};
 use qwerq_http::proto_text::RpcContract;
+use qwerq_proto::wire::SchemaRegister;
 
 use super::service;
 use crate::failure::Failure;
@@ -44,9 +45,15 @@ impl FileArgs {
     }
 
     /// The file's message as the contract of a queue.
-    pub(super) fn message(&self, queue: &str, message_type: &str, reply_type: Option<&str>) -> Result<NewSchema, Failure> {
+    pub(super) fn message(
+        &self,
+        queue: &str,
+        message_type: &str,
+        reply: Option<&str>,
+        result: Option<&str>,
+    ) -> Result<SchemaRegister, Failure> {
         let compiled = self.compile()?;
-        for name in [Some(message_type), reply_type].into_iter().flatten() {
+        for name in [Some(message_type), reply, result].into_iter().flatten() {
             if !compiled.has_message(name) {
                 let failure = Failure::failed(format!("{} has no message `{name}`", self.proto.display()));
                 return Err(failure.next_step(match compiled.messages.join(", ") {
@@ -56,16 +63,17 @@ impl FileArgs {
             }
         }
         let (queue, message_type) = (queue.to_owned(), message_type.to_owned());
-        Ok(NewSchema { queue, message_type, reply_type: reply_type.map(str::to_owned), ..schema(&compiled) })
+        let [reply_type, result_type] = [reply, result].map(|name| name.unwrap_or_default().to_owned());
+        Ok(SchemaRegister { queue, message_type, reply_type, result_type, ..schema(&compiled) })
     }
 
     /// The rpcs of the file's service as the contracts of queues of their own.
-    pub(super) fn service(&self, name: &str, prefix: Option<&str>) -> Result<Vec<NewSchema>, Failure> {
+    pub(super) fn service(&self, name: &str, prefix: Option<&str>) -> Result<Vec<SchemaRegister>, Failure> {
         let compiled = self.compile()?;
-        let of = |contract: RpcContract| NewSchema {
+        let of = |contract: RpcContract| SchemaRegister {
             queue: contract.queue,
             message_type: contract.message_type,
-            reply_type: Some(contract.reply_type),
+            reply_type: contract.reply_type,
             ..schema(&compiled)
         };
         let (contracts, warning) = service::contracts(&compiled, name, prefix)?;
@@ -77,7 +85,7 @@ impl FileArgs {
 }
 
 /// What all contracts of a file have in common.
-fn schema(compiled: &Compiled) -> NewSchema {
+fn schema(compiled: &Compiled) -> SchemaRegister {
     let sources = compiled.sources.iter().map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() });
-    NewSchema { descriptor_set: compiled.descriptor_set.clone().into(), sources: sources.collect(), ..NewSchema::default() }
+    SchemaRegister { descriptor_set: compiled.descriptor_set.clone().into(), sources: sources.collect(), ..SchemaRegister::default() }
 }

@@ -2,6 +2,7 @@
 
 use qwerq::SchemaVersion;
 use qwerq_broker::timestamp;
+use qwerq_contracts::Answer;
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -31,12 +32,16 @@ fn version_table(versions: &[SchemaVersion]) -> Table {
     ];
     let mut table = Table::new(&columns).giving_way(&ways);
     for version in versions {
-        let reply = if version.reply_type.is_empty() { "-" } else { &version.reply_type };
+        let reply = match Answer::of(&version.reply_type, &version.result_type) {
+            Answer::None => "-".to_owned(),
+            Answer::Reply(name) => name.to_owned(),
+            Answer::Result(name) => format!("{name} (result)"),
+        };
         table.row(vec![
             version.queue.clone(),
             version.version.to_string(),
             version.message_type.clone(),
-            reply.to_owned(),
+            reply,
             state(version).to_owned(),
             timestamp::format_ms(version.registered_at_ms),
             version.registered_by.clone(),

@@ -47,8 +47,8 @@ pub(super) fn table(header: &str, name: &str, keys: Keys) -> String {
 
 /// The keys that name a contract.
 pub(super) fn contract_keys(Schema { version, .. }: &Schema, proto: Option<&String>) -> Keys {
-    let reply = Some(&version.reply_type).filter(|reply| !reply.is_empty());
-    let keys = [("message", Some(&version.message_type)), ("reply", reply), ("proto", proto)];
+    let [reply, result] = [&version.reply_type, &version.result_type].map(|name| Some(name).filter(|name| !name.is_empty()));
+    let keys = [("message", Some(&version.message_type)), ("reply", reply), ("result", result), ("proto", proto)];
     keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.as_str().into()))).collect()
 }
 
@@ -109,7 +109,9 @@ impl File {
         keys.retain(|(key, value)| {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let why = match flags().find(|option| option.key() == *key) {
-                _ if key == "lane_by" && text != "none" && !has_contract => Some("the queue has no contract".to_owned()),
+                _ if matches!(key.as_str(), "lane_by" | "find_by") && text != "none" && !has_contract => {
+                    Some("the queue has no contract".to_owned())
+                }
                 option => option.and_then(|option| option.set(&mut wire::QueueOptions::default(), &text).err()),
             };
             self.notes.extend(why.iter().map(|why| format!("`{key}` of {} is left out: {why}", named(queue, "", None))));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use qwerq::{NewSchema, SourceFile};
+use qwerq::SourceFile;
 use qwerq_codegen::compile::Breach;
 use qwerq_codegen::config::Config;
 use qwerq_codegen::contract::{ContractSource, TypeSource};
@@ -15,6 +15,7 @@ use qwerq_codegen::folder::{self, Folder};
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{DeclaredGroups, Lock};
 use qwerq_contracts::{SchemaError, StoredFiles};
+use qwerq_proto::wire::SchemaRegister;
 
 use super::{failure, warn};
 use crate::broker::BrokerArgs;
@@ -40,16 +41,17 @@ impl Input {
     }
 
     /// The contracts as a broker takes them.
-    pub(super) fn candidates(&self) -> Vec<NewSchema> {
+    pub(super) fn candidates(&self) -> Vec<SchemaRegister> {
         let of = |contract: &ContractSource| {
             let sources = self.sources.get(&contract.queue).into_iter().flatten();
-            NewSchema {
+            SchemaRegister {
                 queue: contract.queue.clone(),
                 descriptor_set: contract.descriptor_set.clone(),
                 message_type: contract.message_type.clone(),
-                reply_type: contract.reply_type.clone(),
+                reply_type: contract.reply_type.clone().unwrap_or_default(),
+                result_type: contract.result_type.clone().unwrap_or_default(),
                 sources: sources.map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() }).collect(),
-                ..NewSchema::default()
+                ..SchemaRegister::default()
             }
         };
         self.contracts.iter().map(of).collect()

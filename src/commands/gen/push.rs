@@ -1,7 +1,7 @@
 //! `gen push`: the contracts of a repository become those of the broker, all or none.
 
 use clap::Args;
-use qwerq::{NewSchema, Schema};
+use qwerq::Schema;
 use qwerq_codegen::config::Config;
 use qwerq_proto::wire;
 
@@ -40,7 +40,8 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
     }
     let mut contracts = plan.contracts(&args.broker)?;
     args.force.check(contracts.contracts.iter().map(|contract| &contract.queue))?;
-    let forced = |candidate: NewSchema| NewSchema { force: args.force.queues.contains(&candidate.queue), ..candidate };
+    let forced =
+        |candidate: wire::SchemaRegister| wire::SchemaRegister { force: args.force.queues.contains(&candidate.queue), ..candidate };
     let candidates = contracts.candidates().into_iter().map(forced).collect();
     let files = repository::read(&args.config.config).map_err(|found| failure(&found))?.files;
     let registered = broker::block_on(push(args, candidates, &files))?;
@@ -55,12 +56,12 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
 }
 
 /// Checks all, then registers all.
-async fn push(args: &PushArgs, candidates: Vec<NewSchema>, files: &[Config]) -> Result<Vec<Schema>, Failure> {
+async fn push(args: &PushArgs, candidates: Vec<wire::SchemaRegister>, files: &[Config]) -> Result<Vec<Schema>, Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
     let (mut refused, mut allowed) = (Vec::new(), Vec::new());
     for candidate in &candidates {
-        let checked = client.register_schema(NewSchema { dry_run: true, ..candidate.clone() }).await;
+        let checked = client.register_contract(&wire::SchemaRegister { dry_run: true, ..candidate.clone() }).await;
         let checked = checked.map_err(|error| broker::failure(error, Some(&candidate.queue)))?;
         if checked.refused && !candidate.force {
             print_findings(&checked.findings, &mut output)?;
@@ -106,11 +107,11 @@ fn is_stream(files: &[Config], queue: &str) -> bool {
     tables.flat_map(|table| &table.options).any(|(option, value)| option.name == "mode" && value.get_ref() == STREAM)
 }
 
-async fn register(client: &qwerq::Client, candidates: Vec<NewSchema>) -> Result<Vec<Schema>, Failure> {
+async fn register(client: &qwerq::Client, candidates: Vec<wire::SchemaRegister>) -> Result<Vec<Schema>, Failure> {
     let mut registered = Vec::with_capacity(candidates.len());
     for candidate in candidates {
         let queue = candidate.queue.clone();
-        registered.push(client.register_schema(candidate).await.map_err(|error| broker::failure(error, Some(&queue)))?);
+        registered.push(client.register_contract(&candidate).await.map_err(|error| broker::failure(error, Some(&queue)))?);
     }
     Ok(registered)
 }

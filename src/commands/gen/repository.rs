@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use qwerq::NewSchema;
 use qwerq_codegen::config::{CONFIG, Config};
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::folder;
 use qwerq_codegen::lock::Lock;
-use qwerq_contracts::Fingerprint;
+use qwerq_contracts::{Answer, Fingerprint};
+use qwerq_proto::wire::SchemaRegister;
 
 use super::{contracts, plan};
 use crate::broker::predefined::{Predefined, Rules};
@@ -19,7 +19,7 @@ pub(crate) struct Repository {
     /// qwerq.toml. If it names no contract, the qwerq.toml in its `from` folder follows.
     pub(crate) files: Vec<Config>,
     /// For each `[[queue]]` of the last file: its contracts, which are several for a service.
-    pub(crate) contracts: Vec<Vec<(NewSchema, Fingerprint)>>,
+    pub(crate) contracts: Vec<Vec<(SchemaRegister, Fingerprint)>>,
     /// The folders that the names of .proto files are relative to.
     pub(crate) folders: Vec<PathBuf>,
 }
@@ -58,6 +58,9 @@ pub(crate) fn identities(dir: &Path, config: &Config) -> Result<Vec<(Fingerprint
     let compiled = folder::read_queues(dir, &[], config).map_err(|found| found.to_string())?;
     let fingerprints = contracts::fingerprints(&compiled.contracts).map_err(|failure| failure.sentence())?;
     let predefined = Predefined::default();
-    let rules = compiled.contracts.iter().map(|of| predefined.of(&of.descriptor_set, &of.message_type, of.reply_type.as_deref()));
+    let rules = compiled
+        .contracts
+        .iter()
+        .map(|of| predefined.of(&of.descriptor_set, &of.message_type, Answer::either(of.reply_type.as_deref(), of.result_type.as_deref())));
     Ok(fingerprints.into_iter().zip(rules).collect())
 }

@@ -4,18 +4,21 @@ use clap::Args;
 use futures_util::future::join_all;
 use qwerq::{Client, ErrorCode, MessageList, MessageState, Peeked};
 use qwerq_json::{self as json, DelayedMessage, Payload};
+use qwerq_proto::tracked::outcome;
+use qwerq_proto::wire;
 use serde::Serialize;
 
 use super::{explained, view};
+use crate::broker::records::RecordPages;
 use crate::broker::{BrokerArgs, suggestion};
 use crate::commands::dlq::choice::{ChoiceArgs, DeadLetters};
 use crate::commands::dlq::dead_letter;
 use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
-use crate::input::setting;
-use crate::output::message_json::delayed_object;
+use crate::input::{filter, setting};
+use crate::output::message_json::{MessageLines, delayed_object};
 use crate::output::table::Table;
-use crate::output::{Output, with_field};
+use crate::output::{Output, note, with_field};
 
 /// Messages of one request.
 const PAGE: u32 = 1_000;
@@ -23,17 +26,26 @@ const PAGE: u32 = 1_000;
 /// Messages whose states are asked for at the same time.
 const ASKED_AT_ONCE: u32 = 32;
 
-const STATES: &[&str] = &["delayed", "waiting", "in-flight", "retrying", "snoozed", "dead"];
+const STATES: &[&str] = &["delayed", "waiting", "in-flight", "retrying", "snoozed", "dead", "finished"];
+
+/// Finished messages that are listed without `--count`. A queue may have millions.
+const FINISHED: u32 = 100;
 
 #[derive(Debug, Args)]
 #[command(mut_arg("group", group_help("Only those of this consumer group; delayed messages are the same for all groups")))]
 pub(super) struct ListArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
-    /// delayed, waiting, in-flight, retrying, snoozed or dead [default: in-flight, retrying and snoozed]
+    /// delayed, waiting, in-flight, retrying, snoozed, dead or finished [default: in-flight, retrying and snoozed]
     #[arg(long, value_name = "STATE", value_parser = |text: &str| setting::one_of(text, STATES))]
     state: Option<String>,
-    /// At most this number, the oldest ones
+    /// Only finished messages whose payload matches this CEL expression
+    #[arg(long = "where", value_name = "EXPRESSION", value_parser = filter::parse)]
+    filter: Option<String>,
+    /// Only finished messages that were acknowledged, dead-lettered, dropped or expired
+    #[arg(long, value_name = "OUTCOME", value_parser = |text: &str| setting::one_of(text, &outcome::ALL))]
+    outcome: Option<String>,
+    /// At most this number: the oldest ones, and of finished messages the newest [default: all; 100 finished ones]
     #[arg(short = 'n', long, value_name = "N", value_parser = setting::count::<u32>)]
     count: Option<u32>,
     /// Print one JSON object per line
@@ -77,11 +89,16 @@ impl<Row> Listing<Row> {
 }
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
+    if (args.filter.is_some() || args.outcome.is_some()) && args.state.as_deref() != Some("finished") {
+        return Err(Failure::usage("--where and --outcome select finished messages")
+            .next_step("add `--state finished`; `qwer-q peek` and `qwer-q dlq list` search the other messages"));
+    }
     let client = args.broker.connect().await?;
     match args.state.as_deref().unwrap_or_default() {
         "delayed" => delayed(&client, &args).await,
         "waiting" => waiting(&client, &args).await,
         "dead" => dead(&client, &args).await,
+        "finished" => finished(&client, &args).await,
         state => attempted(&client, &args, state).await,
     }
 }
@@ -168,4 +185,33 @@ async fn dead(client: &Client, args: &ListArgs) -> Result<(), Failure> {
         }
     }
     listing.end(|letters| dead_letter::table(letters.into_iter().map(dead_letter::row).collect()))
+}
+
+async fn finished(client: &Client, args: &ListArgs) -> Result<(), Failure> {
+    let queue = &args.target.queue;
+    let [group, outcome, filter] = [&args.target.group, &args.outcome, &args.filter].map(|given| given.clone().unwrap_or_default());
+    let list = wire::RecordList { queue: queue.clone(), group, outcome, filter, ..wire::RecordList::default() };
+    let mut pages = RecordPages::new(list, args.count.unwrap_or(FINISHED).into());
+    let (mut output, mut contracts, mut rows) = (Output::stdout(), MessageLines::default(), Vec::new());
+    while let Some(records) = pages.next_page(client).await? {
+        if !args.json {
+            rows.extend(records);
+            continue;
+        }
+        let mut lines = Vec::new();
+        for record in &records {
+            lines.push(contracts.tracked_line(client, queue, record).await?);
+        }
+        pages.report.print(&mut output, &lines)?;
+    }
+    let is_cut = pages.has_more() && args.count.is_none();
+    drop(pages);
+    if !args.json {
+        view::finished_table(&rows).print(&mut output)?;
+    }
+    output.flush()?;
+    if is_cut {
+        note(format!("these are the newest {FINISHED}; --count lists more"));
+    }
+    Ok(())
 }

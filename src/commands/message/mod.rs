@@ -5,7 +5,7 @@
 mod change;
 mod list;
 mod show;
-mod view;
+pub(super) mod view;
 
 use clap::{ArgGroup, Args, Subcommand};
 use qwerq::{Client, ErrorCode, MessageId, MessageInfo};
@@ -30,12 +30,13 @@ pub(crate) struct MessageArgs {
 
 #[derive(Debug, Subcommand)]
 enum MessageCommand {
-    /// List the messages in a state: delayed, waiting, in flight, retrying or dead
+    /// List the messages in a state: delayed, waiting, in flight, retrying, dead or finished
     #[command(after_help = "Times are in UTC.\n\nExamples:\n  qwer-q message list orders -g billing --state in-flight\n  \
         qwer-q message list orders --state waiting -n 20\n  qwer-q message list orders --state dead\n  \
+        qwer-q message list orders --state finished --where 'total_cents > 10000'\n  \
         qwer-q message list orders --state retrying --json | jq -r .last_error")]
     List(list::ListArgs),
-    /// Show one message in any state, with its payload and its failed attempts
+    /// Show one message in any state, with its payload, its failed attempts and its result
     #[command(after_help = "Examples:\n  qwer-q message show orders -g billing --seq 1200\n  \
         qwer-q message show orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z --json | jq .body\n  \
         qwer-q message show reminders --delay-key order-17")]

@@ -1,12 +1,15 @@
-//! `qwer-q message show`. It looks among the stored messages, then among the dead letters, and then among the delayed messages.
+//! `qwer-q message show`. It looks among the stored messages, the dead letters, the records, and the delayed messages.
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, MessageId, MessageInfo, MessageState, StoredMessage};
-use qwerq_json::{self as json, Letter};
+use qwerq_json::{self as json, Findings, Letter, TrackedMessage};
+use qwerq_proto::tracked::outcome;
+use qwerq_proto::wire;
 use serde_json::{Value, json};
 
 use super::{NameArgs, explained, view};
 use crate::broker::BrokerArgs;
+use crate::broker::records::RecordPages;
 use crate::commands::dlq::choice::{ChoiceArgs, DeadLetters};
 use crate::commands::dlq::dead_letter::{self, DeadLetter};
 use crate::failure::Failure;
@@ -19,6 +22,9 @@ use crate::output::message_json::MessageLines;
 /// Messages of one request of a search.
 const PAGE: u32 = 1_000;
 
+/// The newest records among which a position is looked for. Only an id finds an older one.
+const RECORDS_READ: u64 = 10_000;
+
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
     #[command(flatten)]
@@ -26,7 +32,7 @@ pub(super) struct ShowArgs {
     /// The delayed message with this delay key
     #[arg(long, value_name = "KEY", group = "message", value_parser = parse_delay_key)]
     delay_key: Option<String>,
-    /// Print one JSON object: the message as `peek` prints it, `groups` and `dead_letters`
+    /// Print one JSON object: the message as `peek` prints it, `groups`, `dead_letters` and `records`
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -42,11 +48,12 @@ struct Shown {
     due_at: Option<String>,
     groups: Vec<MessageState>,
     dead_letters: Vec<Letter>,
+    records: Vec<(wire::Tracked, TrackedMessage)>,
 }
 
 pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
     let (client, mut output) = (args.broker.connect().await?, Output::stdout());
-    let Shown { line, due_at, groups, dead_letters } = match &args.delay_key {
+    let Shown { line, due_at, groups, dead_letters, records } = match &args.delay_key {
         Some(key) => by_delay_key(&client, &args.name.target, key).await?,
         None => find(&client, &args.name).await?,
     };
@@ -55,7 +62,9 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         let fields = line.strip_suffix('}').expect("a message is an object");
         let groups = json!(groups.into_iter().map(json::MessageState::from).collect::<Vec<_>>());
         let dead_letters: Value = dead_letters.iter().map(dead_letter::json).collect();
-        output.bytes_line(format!("{fields},\"groups\":{groups},\"dead_letters\":{dead_letters}}}"))?;
+        let records: Vec<_> = records.iter().map(|(_, object)| object).collect();
+        let records = serde_json::to_string(&records).expect("strings and numbers always serialise");
+        output.bytes_line(format!("{fields},\"groups\":{groups},\"dead_letters\":{dead_letters},\"records\":{records}}}"))?;
         return output.flush();
     }
     output.line(&line)?;
@@ -64,7 +73,21 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         output.line(sentence)?;
     }
     let is_dead_in = |group: &str| dead_letters.iter().any(|letter| letter.group.as_deref() == Some(group));
-    for state in groups.iter().filter(|state| state.state != "settled" || !is_dead_in(&state.group)) {
+    for (record, object) in &records {
+        // The sentence of its dead letter has said how it ended.
+        if record.outcome != outcome::DEAD_LETTERED || !is_dead_in(&record.group) {
+            output.line("")?;
+            output.line(view::finished_sentence(record))?;
+        }
+        if let Some(result) = &object.result {
+            output.line(format!("result: {}", result.words()))?;
+        }
+        if !record.failures.is_empty() {
+            view::failures(&record.failures).print(&mut output)?;
+        }
+    }
+    let has_ended_in = |group: &str| is_dead_in(group) || records.iter().any(|(record, _)| record.group == group);
+    for state in groups.iter().filter(|state| state.state != "settled" || !has_ended_in(&state.group)) {
         output.line("")?;
         output.line(view::sentence(state))?;
         if !state.failures.is_empty() {
@@ -82,7 +105,8 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
             let is_settled = states.iter().any(|state| state.state == "settled");
             let dead = if is_settled { dead_letters(client, target, Some(message.id), Some(message.seq)).await? } else { Vec::new() };
             let line = lines.peeked_line(client, &target.queue, &message).await?;
-            return Ok(Shown { line, due_at: None, groups: states, dead_letters: dead.iter().map(DeadLetter::letter).collect() });
+            let records = if is_settled { records(client, target, Some(message.id), Some(message.seq)).await? } else { Vec::new() };
+            return Ok(Shown { line, due_at: None, groups: states, dead_letters: dead.iter().map(DeadLetter::letter).collect(), records });
         }
         Err(error) if matches!(error.code(), Some(ErrorCode::MessageNotFound | ErrorCode::Unsupported)) => error,
         Err(error) => return explained(Err(error), client, target).await,
@@ -92,17 +116,74 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
         return Ok(Shown { line, ..Shown::default() });
     }
     let dead = dead_letters(client, target, name.id, name.seq).await?;
+    let records = if is_old_broker { Vec::new() } else { records(client, target, name.id, name.seq).await? };
     if let Some(newest) = dead.last() {
         let line = lines.peeked_line(client, &ChoiceArgs::of(target, None, None).dead_letter_queue(), &newest.message).await?;
-        return Ok(Shown { line, dead_letters: dead.iter().map(DeadLetter::letter).collect(), ..Shown::default() });
+        return Ok(Shown { line, dead_letters: dead.iter().map(DeadLetter::letter).collect(), records, ..Shown::default() });
     }
     if let Some(id) = name.id.filter(|_| !is_old_broker)
         && let Some(found) = delayed_by_id(client, target, id).await?
     {
         return shown_delayed(client, &target.queue, &found).await;
     }
+    if let Some((newest, _)) = records.last() {
+        let line = lines.recorded_line(client, &target.queue, newest).await?;
+        return Ok(Shown { line, records, ..Shown::default() });
+    }
     let which = name.id.map_or_else(|| format!("at position {}", name.seq.unwrap_or_default()), |id| format!("with the id {id}"));
-    Err(not_found(&target.queue, &format!("message or dead letter {which}"), "it may be settled, expired or cancelled"))
+    let failure = not_found(&target.queue, &format!("message or dead letter {which}"), "it may be settled, expired or cancelled");
+    Err(failure.context(if is_old_broker { String::new() } else { reach(client, name).await? }))
+}
+
+/// Why there is no record of a message.
+async fn reach(client: &Client, name: &NameArgs) -> Result<String, Failure> {
+    let queue = &name.target.queue;
+    let info = explained(client.queue_info(queue).await, client, &name.target).await?;
+    Ok(match info.records {
+        None if !Findings::searches(queue) || info.options.is_some_and(|options| options.mode() == "stream") => String::new(),
+        None => Findings::advice(queue),
+        Some(records) if name.id.is_none() && records.count > RECORDS_READ => {
+            format!("--seq looks among the newest {RECORDS_READ} records, and --id among all")
+        }
+        Some(wire::RecordsInfo { oldest_ms: Some(ms), .. }) => format!("its records reach back to {} UTC", time::to_the_second(ms)),
+        Some(_) => "it has no record yet".to_owned(),
+    })
+}
+
+/// The records of a message, the oldest first.
+async fn records(
+    client: &Client,
+    target: &QueueAndGroupArgs,
+    id: Option<MessageId>,
+    seq: Option<u64>,
+) -> Result<Vec<(wire::Tracked, TrackedMessage)>, Failure> {
+    let queue = &target.queue;
+    if explained(client.queue_info(queue).await, client, target).await?.records.is_none() {
+        return Ok(Vec::new());
+    }
+    let is_meant = |record: &wire::Tracked| {
+        let is_it =
+            |message: &wire::Delivered| id.is_none_or(|id| message.id == id.as_bytes()[..]) && seq.is_none_or(|seq| message.seq == seq);
+        let is_of_group = record.group.is_empty() || target.group.as_ref().is_none_or(|group| *group == record.group);
+        record.record.is_some() && is_of_group && record.message.as_ref().is_some_and(is_it)
+    };
+    let mut found = Vec::new();
+    if let Some(id) = id {
+        let find = wire::Find { queue: queue.clone(), value: id.to_string(), max: PAGE };
+        found.extend(explained(client.find(&find).await, client, target).await?.messages.into_iter().filter(is_meant));
+    } else {
+        let mut pages = RecordPages::new(wire::RecordList { queue: queue.clone(), ..wire::RecordList::default() }, RECORDS_READ);
+        while let Some(page) = pages.next_page(client).await? {
+            found.extend(page.into_iter().filter(is_meant));
+        }
+    }
+    found.sort_by_key(|record| record.record);
+    let (mut lines, mut records) = (MessageLines::default(), Vec::new());
+    for record in found {
+        let object = lines.tracked(client, queue, &record).await?;
+        records.push((record, object));
+    }
+    Ok(records)
 }
 
 fn not_found(queue: &str, what: &str, why: &str) -> Failure {

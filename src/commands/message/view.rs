@@ -2,7 +2,8 @@
 
 use qwerq::{FailedAttempt, MessageState};
 use qwerq_broker::quantity;
-use qwerq_json::{DelayedMessage, Letter, id_text};
+use qwerq_json::{DelayedMessage, Event, Letter, Progress, cause_of, id_text};
+use qwerq_proto::wire::Tracked;
 
 use crate::input::time;
 use crate::output::table::{Table, Way};
@@ -18,15 +19,13 @@ fn cell(text: &str) -> String {
     given(text).unwrap_or("-").to_owned()
 }
 
-/// The consumer's reason, or else how the attempt has ended.
-fn why(failed: &FailedAttempt) -> &str {
-    given(&failed.error).unwrap_or(match failed.how.as_str() {
-        "nack" => "(the consumer gave no reason)",
-        "timeout" => "(the lease ran out)",
-        "disconnect" => "(the consumer's connection ended)",
-        "operator" => "(an operator ended the attempt)",
-        other => other,
-    })
+/// The first `chars` characters of a text, and dots if it has more.
+pub(in crate::commands) fn cut(text: &str, chars: usize) -> String {
+    text.char_indices().nth(chars).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", text[..end].trim_end()))
+}
+
+fn progress(state: &MessageState) -> Option<Progress> {
+    Progress::new(state.percent, state.progress_text.clone())
 }
 
 /// `15:53:10 (9 min)`.
@@ -49,18 +48,16 @@ pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
     let first = usize::from(!with_groups);
     let mut table = Table::new(&columns[first..]).giving_way(&ways);
     for state in states {
-        let error = state.failures.last().map_or("-", why);
-        let cut = error.char_indices().nth(ERROR_CHARS).map(|(end, _)| format!("{}...", error[..end].trim_end()));
         let row = [
             state.group.clone(),
             state.seq.to_string(),
             cell(&state.ordering_key),
-            state.state.clone(),
+            state.percent.map_or_else(|| state.state.clone(), |percent| format!("{} {percent}%", state.state)),
             state.attempt.to_string(),
             cell(&state.consumer),
             state.held_since_ms.map_or_else(|| "-".to_owned(), with_age),
             state.next_try_ms.map_or_else(|| "-".to_owned(), time::to_the_second),
-            cut.unwrap_or_else(|| error.to_owned()),
+            cut(state.failures.last().map_or("-", cause_of), ERROR_CHARS),
         ];
         table.row(row[first..].to_vec());
     }
@@ -84,6 +81,33 @@ pub(super) fn delayed_table(messages: Vec<DelayedMessage>) -> Table {
     table
 }
 
+pub(super) fn finished_table(records: &[Tracked]) -> Table {
+    let columns = ["ENDED", "GROUP", ">POSITION", "ID", "KEY", "OUTCOME", ">ATTEMPTS", "CONSUMER", "ERROR"];
+    let ways = [("ERROR", Way::KeepStart(24)), ("KEY", Way::Out), ("CONSUMER", Way::Out), ("POSITION", Way::Out), ("ERROR", Way::Out)];
+    let mut table = Table::new(&columns).giving_way(&ways);
+    for record in records {
+        let Some(message) = &record.message else { continue };
+        table.row(vec![
+            time::to_the_second(record.ended_at_ms()),
+            cell(&record.group),
+            message.seq.to_string(),
+            id_text(&message.id),
+            cell(&message.ordering_key),
+            record.outcome.clone(),
+            record.attempt.to_string(),
+            cell(&record.consumer),
+            cut(&cell(&record.error), ERROR_CHARS),
+        ]);
+    }
+    table
+}
+
+/// `group billing: finished at TIME: acknowledged by billing-0 in attempt 3`.
+pub(super) fn finished_sentence(record: &Tracked) -> String {
+    let group = given(&record.group).map(|group| format!("group {group}: ")).unwrap_or_default();
+    format!("{group}finished at {} UTC: {}", time::to_the_second(record.ended_at_ms()), Event::last(record).text)
+}
+
 /// `group billing: dead since TIME (rejected): no such customer`.
 pub(super) fn dead_sentence(letter: &Letter) -> String {
     let part =
@@ -99,8 +123,9 @@ pub(super) fn sentence(state: &MessageState) -> String {
             let consumer = given(&state.consumer).unwrap_or("a consumer without a name");
             let address = given(&state.consumer_address).map(|address| format!(", at {address}")).unwrap_or_default();
             let waits = if state.waits_in_client { "; it waits there, and has not begun" } else { "" };
+            let progress = progress(state).map(|progress| format!("; it is at {}", progress.words())).unwrap_or_default();
             format!(
-                "group {group}: in-flight, attempt {attempt} is held by {consumer} since {} UTC{address}{waits}",
+                "group {group}: in-flight, attempt {attempt} is held by {consumer} since {} UTC{address}{waits}{progress}",
                 time::to_the_second(since)
             )
         }

@@ -25,7 +25,7 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     let DestroyArgs { queue, confirmation, broker } = args.destroy;
     let name = &*queue;
     let including = if args.with_dead_letters { ", and its dead letters" } else { "" };
-    confirmation.ask(&format!("delete queue {name} with its messages, groups, schedules and contract{including}"))?;
+    confirmation.ask(&format!("delete queue {name} with its messages, records, groups, schedules and contract{including}"))?;
     let client = broker.connect().await?;
     let dlq = format!("{name}.dlq");
     let dlq = if name::is_dlq(name) { None } else { dead_letters(&client, &dlq).await?.map(|count| (dlq, count)) };

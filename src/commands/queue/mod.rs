@@ -47,7 +47,8 @@ enum QueueCommand {
     /// Create a queue; it is no error if the queue exists with the same options
     #[command(after_help = "Examples:\n  qwer-q queue create orders\n  \
         qwer-q queue create audit --mode stream --max-age 7d --max-bytes 10GiB\n  \
-        qwer-q queue create jobs --max-deliveries 10 --retry-backoff 2s..5m")]
+        qwer-q queue create jobs --max-deliveries 10 --retry-backoff 2s..5m\n  \
+        qwer-q queue create orders --keep-finished 7d --find-by order_id")]
     Create(create::CreateArgs),
     /// Change options of a queue; the others stay as they are
     #[command(after_help = "Examples:\n  qwer-q queue update jobs --max-deliveries 10\n  \
@@ -78,7 +79,7 @@ enum QueueCommand {
     #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders --yes      # in a script\n  \
         qwer-q queue purge mails --lane acme --dry-run\n  qwer-q queue purge orders --finished")]
     Purge(purge::PurgeArgs),
-    /// Delete a queue with its messages, groups, schedules and contract; its dead letters stay in QUEUE.dlq
+    /// Delete a queue with its messages, records, groups, schedules and contract; its dead letters stay in QUEUE.dlq
     #[command(after_help = "Examples:\n  qwer-q queue delete orders\n  qwer-q queue delete orders --yes     # in a script\n  \
         qwer-q queue delete orders --with-dead-letters")]
     Delete(delete::DeleteArgs),

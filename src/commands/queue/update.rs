@@ -17,7 +17,7 @@ pub(super) struct UpdateArgs {
     queue: QueueArg,
     #[command(flatten)]
     changes: QueueChangeArgs,
-    /// Say how many messages this takes from groups, and change nothing
+    /// Say how many messages this takes from groups and which records it erases, and change nothing
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -37,9 +37,10 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     if args.dry_run {
         return preview::dry_run(&client, &format!("queue {}", change.queue), change).await;
     }
+    let erased = preview::erased_records(&client, &change).await;
     let counts = if change_effect::may_remove(&changes) { preview::counts(&client, change).await } else { Vec::new() };
     let queue = client.update_queue(&args.queue, changes.clone()).await?;
     super::warn_of_age(&queue, is_aged);
     say(format!("queue {} is updated", queue.name))?;
-    counts.into_iter().chain(queue_update::notes(&changes, &queue)).try_for_each(say)
+    counts.into_iter().chain(erased).chain(queue_update::notes(&changes, &queue)).try_for_each(say)
 }

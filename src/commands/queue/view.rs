@@ -3,11 +3,11 @@
 use qwerq::{QueueInfo, SchemaVersion};
 use qwerq_broker::timestamp;
 use qwerq_proto::size;
-use qwerq_proto::wire::Controls;
+use qwerq_proto::wire::{Controls, RecordsInfo};
 
 use crate::commands::{control, group};
 use crate::failure::Failure;
-use crate::input::queue_option;
+use crate::input::{queue_option, time};
 use crate::output::Output;
 use crate::output::table::{Table, Way, age};
 
@@ -48,7 +48,11 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
 
 /// One queue for people: its facts and options, then its groups.
 pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output) -> Result<(), Failure> {
-    let contract = queue.contract.as_ref().map_or_else(|| "none".to_owned(), contract_words);
+    let with_result = |version: &SchemaVersion| match version.result_type.as_str() {
+        "" => contract_words(version),
+        result => format!("{}, with the result {result}", contract_words(version)),
+    };
+    let contract = queue.contract.as_ref().map_or_else(|| "none".to_owned(), with_result);
     let facts = vec![
         ("queue", queue.name.clone()),
         ("contract", contract),
@@ -67,7 +71,7 @@ pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output)
     ];
     let mut table = Table::new(&["FACT", "VALUE"]);
     let unmatched = (queue.unmatched > 0).then(|| ("unmatched", format!("{} ({} dropped)", queue.unmatched, queue.unmatched_dropped)));
-    for (name, value) in facts.into_iter().chain(unmatched) {
+    for (name, value) in facts.into_iter().chain(unmatched).chain(queue.records.into_iter().flat_map(records)) {
         table.row(vec![name.to_owned(), value]);
     }
     for (name, value) in queue.options.as_ref().map(queue_option::shown).unwrap_or_default() {
@@ -79,6 +83,17 @@ pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output)
     }
     output.line("")?;
     group::table(&group::all(queue, controls)).print(output)
+}
+
+/// The facts about the records of its finished messages.
+fn records(records: RecordsInfo) -> impl Iterator<Item = (&'static str, String)> {
+    let reach = |ms| format!("{} ({} ago)", timestamp::format_ms(ms), age(time::ms_since(ms)));
+    let facts = [
+        ("records", records.count.to_string()),
+        ("records_bytes", size::format(records.bytes)),
+        ("records_since", records.oldest_ms.map_or_else(|| "-".to_owned(), reach)),
+    ];
+    facts.into_iter().chain((records.missed > 0).then(|| ("records_missed", records.missed.to_string())))
 }
 
 /// The consumers of all its groups.

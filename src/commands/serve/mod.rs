@@ -25,6 +25,7 @@ use qwerq_broker::front_end::FrontEnd;
 use qwerq_broker::{ClusterConfig, Config, Durability, Setup, TlsConfig};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
+use qwerq_proto::queue_option::ValueKind;
 use tokio::signal::unix::SignalKind;
 
 use super::apply::StartFile;
@@ -71,7 +72,7 @@ impl Args for ServeArgs {
             .arg(config)
             .next_help_heading("Defaults for new queues")
             // `config` says why `--lane-by` is no default.
-            .args(queue_default_settings().map(|option| option.argument(true).hide(option.name == "lane_by")))
+            .args(queue_default_settings().map(|option| option.argument(true).hide(option.kind == ValueKind::FieldPath)))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -194,9 +195,10 @@ fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
 fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Config, Failure> {
     let (tls, cluster) = (tls(&settings)?, cluster(&settings)?);
     let defaults = qwerq_broker::queue_options::merged(&QueueOptions::default(), &settings.queue_defaults, false);
-    if defaults.as_ref().is_ok_and(|defaults| !defaults.lane_by.is_empty()) {
-        return Err(Failure::usage("--lane-by names a field of one contract, so it is no default for all queues")
-            .next_step("set it for each queue: `qwer-q queue update QUEUE --lane-by FIELD`"));
+    let mut fields = defaults.iter().flat_map(|defaults| [("--lane-by", &defaults.lane_by), ("--find-by", &defaults.find_by)]);
+    if let Some((flag, _)) = fields.find(|(_, path)| !path.is_empty()) {
+        return Err(Failure::usage(format!("{flag} names a field of one contract, so it is no default for all queues"))
+            .next_step(format!("set it for each queue: `qwer-q queue update QUEUE {flag} FIELD`")));
     }
     Ok(Config {
         bind: settings.bind,

@@ -34,6 +34,11 @@ impl JsonContract {
         JsonContract::fetch_type(client, queue, Some(version), |version| &version.reply_type).await
     }
 
+    /// The same for the results in acks.
+    pub async fn fetch_result(client: &Client, queue: &str, version: u32) -> Result<Option<JsonContract>, Failure> {
+        JsonContract::fetch_type(client, queue, Some(version), |version| &version.result_type).await
+    }
+
     async fn fetch_type(
         client: &Client,
         queue: &str,
@@ -41,6 +46,7 @@ impl JsonContract {
         which: fn(&SchemaVersion) -> &String,
     ) -> Result<Option<JsonContract>, Failure> {
         match client.schema(queue, version).await {
+            Ok(schema) if which(&schema.version).is_empty() => Ok(None),
             Ok(schema) => JsonContract::new(&schema.descriptor_set, which(&schema.version)).map(Some).map_err(|why| {
                 Failure::failed(format!("cannot read the contract of {queue}: {why}"))
                     .next_step("publish bytes as they are with --hex or --raw")

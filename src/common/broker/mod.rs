@@ -6,6 +6,7 @@ pub mod address;
 pub mod contract;
 pub mod http;
 pub mod predefined;
+pub mod records;
 pub mod setup;
 pub mod suggestion;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use qwerq::Schema;
-use qwerq_contracts::StoredFiles;
+use qwerq_contracts::{Answer, StoredFiles};
 
 /// The name of each rule that a contract uses, with a hash of its expressions.
 pub type Rules = Vec<(String, [u8; 32])>;
@@ -16,13 +16,13 @@ pub struct Predefined(RefCell<BTreeMap<Bytes, Option<StoredFiles>>>);
 
 impl Predefined {
     /// Files that cannot be read have no rules. Whoever compiles them reports that.
-    pub fn of(&self, set: &Bytes, message_type: &str, reply_type: Option<&str>) -> Rules {
+    pub fn of(&self, set: &Bytes, message_type: &str, answer: Answer<'_>) -> Rules {
         let mut linked = self.0.borrow_mut();
         let files = linked.entry(set.clone()).or_insert_with(|| StoredFiles::of_set(set.clone()).ok());
-        files.as_ref().and_then(|files| files.predefined_rules(message_type, reply_type).ok()).unwrap_or_default()
+        files.as_ref().and_then(|files| files.predefined_rules(message_type, answer).ok()).unwrap_or_default()
     }
 
     pub fn of_stored(&self, Schema { version, descriptor_set, .. }: &Schema) -> Rules {
-        self.of(descriptor_set, &version.message_type, Some(version.reply_type.as_str()).filter(|name| !name.is_empty()))
+        self.of(descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type))
     }
 }

@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
-use qwerq_json::{DelayedMessage, Message};
+use qwerq_json::{DelayedMessage, Message, TrackedMessage};
 use qwerq_proto::{PRIORITY_DEFAULT, wire};
 use serde::Serialize;
 
@@ -20,6 +20,7 @@ use crate::input::time;
 #[derive(Debug, Default)]
 pub struct MessageLines {
     known: HashMap<u32, Option<JsonContract>>,
+    results: HashMap<u32, Option<JsonContract>>,
 }
 
 /// The fields that a `Delivery` and a `Peeked` have in common, as on the wire.
@@ -62,6 +63,32 @@ impl MessageLines {
     pub async fn delayed_line(&mut self, client: &Client, queue: &str, delayed: &StoredMessage) -> Result<String, Failure> {
         let descriptor = self.descriptor(client, queue, delayed.message.schema_version).await?;
         Ok(line(&delayed_object(queue, delayed, descriptor)))
+    }
+
+    /// The object of a message of `queue` in one group, with its result.
+    pub async fn tracked(&mut self, client: &Client, queue: &str, tracked: &wire::Tracked) -> Result<TrackedMessage, Failure> {
+        let (version, result_version) = (tracked.message.as_ref().map_or(0, |message| message.schema_version), tracked.result_version);
+        let message_type = self.descriptor(client, queue, version).await?.cloned();
+        let result = match self.results.entry(result_version) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) if result_version == 0 => unknown.insert(None),
+            Entry::Vacant(unknown) => unknown.insert(JsonContract::fetch_result(client, queue, result_version).await?),
+        };
+        Ok(TrackedMessage::new(queue, tracked, message_type.as_ref(), result.as_ref().map(JsonContract::descriptor)))
+    }
+
+    /// The same as a line.
+    pub async fn tracked_line(&mut self, client: &Client, queue: &str, tracked: &wire::Tracked) -> Result<String, Failure> {
+        Ok(line(&self.tracked(client, queue, tracked).await?))
+    }
+
+    /// The line of the message in a record, as `peek` printed it. It has no payload if the record has none.
+    pub async fn recorded_line(&mut self, client: &Client, queue: &str, record: &wire::Tracked) -> Result<String, Failure> {
+        let message = record.message.clone().unwrap_or_default();
+        if record.payload_left_out {
+            return Ok(line(&Message::head(queue, &message)));
+        }
+        Ok(line(&Message::new(queue, &message, self.descriptor(client, queue, message.schema_version).await?)))
     }
 
     async fn delivery(&mut self, client: &Client, delivery: &Delivery) -> Result<Message, Failure> {

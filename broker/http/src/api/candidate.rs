@@ -33,6 +33,8 @@ pub(crate) struct Candidate {
     message_type: Option<String>,
     /// Full name of the type of replies, for a queue that can be called.
     reply_type: Option<String>,
+    /// Full name of the type of the results in acks. Not together with `reply_type`.
+    result_type: Option<String>,
     /// Register although it breaks the compatibility rule.
     force: bool,
     /// `known-clients`: refuse only what breaks a client that the broker knows.
@@ -50,6 +52,8 @@ pub(crate) struct CandidateQuery {
     message_type: Option<String>,
     /// Of a body that is a descriptor set: full name of the type of replies.
     reply_type: Option<String>,
+    /// Of a body that is a descriptor set: full name of the type of the results in acks.
+    result_type: Option<String>,
     /// Of a body that is a descriptor set: register although it breaks the compatibility rule.
     force: bool,
     /// Of a body that is a descriptor set: `known-clients` refuses only what breaks a client that the broker knows.
@@ -91,6 +95,7 @@ async fn read(
             descriptor_set: body,
             message_type: query.message_type.ok_or_else(no_type)?,
             reply_type: query.reply_type.unwrap_or_default(),
+            result_type: query.result_type.unwrap_or_default(),
             force: query.force,
             compatibility_for: query.compatibility_for,
             rules: query.rules,
@@ -102,6 +107,7 @@ async fn read(
         queue,
         message_type: candidate.message_type.clone().unwrap_or_default(),
         reply_type: candidate.reply_type.clone().unwrap_or_default(),
+        result_type: candidate.result_type.clone().unwrap_or_default(),
         force: candidate.force,
         compatibility_for: candidate.compatibility_for.clone(),
         rules: candidate.rules.clone(),

@@ -10,7 +10,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_json::{Message, ProblemBody};
 use qwerq_proto::op::Operation;
-use qwerq_proto::{ErrorCode, excerpt, op, wire};
+use qwerq_proto::{ErrorCode, Opcode, excerpt, op, wire};
 use qwerq_web::server::Peer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,7 @@ use crate::extract::{JsonBody, Path, Session};
 use crate::problem::Problem;
 
 use super::message::{self, ResponseFormat, decode_all};
+use super::result::NewResult;
 use super::start_at;
 
 /// Longest wait of a fetch.
@@ -120,15 +121,31 @@ pub(crate) trait Settlement {
     fn into_parts(self) -> (Vec<String>, wire::Settle);
 }
 
-/// Leases to acknowledge or release.
+/// Leases to acknowledge.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AckRequest {
     /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
+    /// With exactly one lease: the result, which the record of the message keeps.
+    result: Option<NewResult>,
 }
 
-impl Settlement for AckRequest {
+impl Settlement for (Vec<String>, wire::Settle) {
+    fn into_parts(self) -> (Vec<String>, wire::Settle) {
+        self
+    }
+}
+
+/// Leases to release.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReleaseRequest {
+    /// The `lease_id` of each fetched message.
+    lease_ids: Vec<String>,
+}
+
+impl Settlement for ReleaseRequest {
     fn into_parts(self) -> (Vec<String>, wire::Settle) {
         (self.lease_ids, wire::Settle::default())
     }
@@ -215,13 +232,34 @@ pub(crate) struct RefusedLease {
 /// Acknowledge messages
 ///
 /// The group has settled them durably when the response arrives. When all leases are refused, the answer is the first one's problem.
+/// A result that breaks the contract, or is too large, rejects its message: a retry would do the work again.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/ack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = AckRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
-pub(crate) async fn ack(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
-    leases.settle(op::Ack).await
+pub(crate) async fn ack(State(state): State<HttpState>, leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
+    let Leases { mut session, queue, request: AckRequest { lease_ids, result } } = leases;
+    let mut settle = wire::Settle::default();
+    if let Some(result) = result {
+        session.demand_consume(Opcode::Ack, &queue)?;
+        if lease_ids.len() != 1 {
+            return Err(Problem::new(ErrorCode::InvalidArgument, "a result belongs to one message; give exactly one of lease_ids"));
+        }
+        let typed = state.contracts.active(&mut session, Opcode::Ack, &queue).await?;
+        match result.into_bytes(typed.as_ref()) {
+            Ok(bytes) => (settle.result, settle.contract) = (Some(bytes), typed.map(|typed| typed.fingerprint()).unwrap_or_default()),
+            // The broker never sees this JSON, so the message is rejected here, as the broker does it for wrong bytes.
+            Err(problem) if problem.code() == ErrorCode::SchemaViolation.name() => {
+                let problem = problem.after("the message is rejected, because its result breaks the contract");
+                settle.reason = problem.to_wire().message;
+                let Json(_) = Leases { session, queue, request: (lease_ids, settle) }.settle(op::Reject).await?;
+                return Err(problem);
+            }
+            Err(problem) => return Err(problem),
+        }
+    }
+    Leases { session, queue, request: (lease_ids, settle) }.settle(op::Ack).await
 }
 
 /// Nack messages, so that they are retried
@@ -253,10 +291,10 @@ pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleA
 /// They count no attempt.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/release", tag = "messages", params(("queue" = String, Path, description = "Its name")),
-    request_body = AckRequest,
+    request_body = ReleaseRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
-pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
+pub(crate) async fn release(leases: Leases<ReleaseRequest>) -> Result<Json<SettleAnswer>, Problem> {
     leases.settle(op::Release).await
 }
 
@@ -301,7 +339,7 @@ impl<R: Settlement> Leases<R> {
             session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
         let (leases, settle) = request.into_parts();
-        let lease_ids = leases.iter().map(|lease| lease_id(lease)).collect::<Result<Vec<_>, _>>()?;
+        let lease_ids = leases.iter().map(|lease| lease_id(lease, "lease_ids")).collect::<Result<Vec<_>, _>>()?;
         let queues = session.broker().leased_from(lease_ids.clone()).await;
         let is_foreign = |at: &usize| queues.get(*at).and_then(Option::as_ref).is_some_and(|of| **of != *queue);
         let (foreign, own): (Vec<usize>, Vec<usize>) = (0..leases.len()).partition(is_foreign);
@@ -311,7 +349,7 @@ impl<R: Settlement> Leases<R> {
             let at = own[usize::try_from(refused.index).expect("32 bits fit")];
             (at, refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale")))
         });
-        let foreign = foreign.iter().map(|at| (*at, ErrorCode::StaleLease.with(format!("the lease is of another queue than `{queue}`"))));
+        let foreign = foreign.iter().map(|at| (*at, of_another_queue(&queue)));
         let mut refused: Vec<(usize, wire::Error)> = stale.chain(foreign).collect();
         refused.sort_by_key(|(at, _)| *at);
         let mut refused = refused.into_iter().map(|(at, error)| (leases[at].clone(), Problem::from(error)));
@@ -325,10 +363,15 @@ impl<R: Settlement> Leases<R> {
     }
 }
 
-fn lease_id(text: &str) -> Result<Bytes, Problem> {
+pub(super) fn of_another_queue(queue: &str) -> wire::Error {
+    ErrorCode::StaleLease.with(format!("the lease is of another queue than `{queue}`"))
+}
+
+/// `field` is where the body has it.
+pub(super) fn lease_id(text: &str, field: &str) -> Result<Bytes, Problem> {
     hex::decode(text).map(Bytes::from).map_err(|_| {
         let text = &*excerpt(text);
         Problem::new(ErrorCode::InvalidArgument, format!("{text:?} is not a lease id; use the hexadecimal id that fetch gave"))
-            .detail("field", "lease_ids")
+            .detail("field", field)
     })
 }

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_core::MessageId;
-use qwerq_json::Message;
+use qwerq_json::{Message, TrackedMessage};
 use qwerq_proto::{ErrorCode, wire};
 use qwerq_web::contracts::{TypeCache, Typed};
 use serde::Serialize;
@@ -35,6 +35,20 @@ pub(crate) async fn decode_all(
         messages.push(Message::new(queue, delivered, typed.map(|typed| &typed.types.message)));
     }
     messages
+}
+
+/// Converts a message in one group, with its result.
+pub(crate) async fn decode_tracked(
+    session: &mut LocalSession,
+    contracts: &TypeCache,
+    queue: &str,
+    tracked: &wire::Tracked,
+) -> TrackedMessage {
+    let version = tracked.message.as_ref().map_or(0, |message| message.schema_version);
+    let of_message = contracts.version(session, queue, version).await;
+    let of_result = contracts.version(session, queue, tracked.result_version).await;
+    let result_type = of_result.as_ref().and_then(|typed| typed.types.result.as_ref());
+    TrackedMessage::new(queue, tracked, of_message.as_ref().map(|typed| &typed.types.message), result_type)
 }
 
 /// The form of the response that a client asks for.

@@ -12,6 +12,8 @@ mod cluster;
 mod dead_letters;
 mod delayed;
 mod explain;
+mod find;
+mod finished;
 mod group_messages;
 mod groups;
 mod history;
@@ -24,8 +26,10 @@ mod new_message;
 mod own_options;
 mod pauses;
 mod peek;
+mod progress;
 mod queues;
 mod refusals;
+mod result;
 mod schedule;
 mod schedules;
 mod schemas;
@@ -58,6 +62,9 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         dead_letters::routes(),
         delayed::routes(),
         explain::routes(),
+        find::routes(),
+        finished::routes(),
+        progress::routes(),
         history::routes(),
         refusals::routes(),
         schedules::routes(),

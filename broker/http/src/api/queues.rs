@@ -1,11 +1,13 @@
 //! /api/v1/queues and single queues: list, create, show, change, purge, delete.
 
+use std::time::SystemTime;
+
 use axum::Json;
 use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_json::{Purged, Queue, QueueOptions};
 use qwerq_proto::controls::paired;
-use qwerq_proto::{ErrorCode, op, queue_update, wire};
+use qwerq_proto::{ErrorCode, change_effect, op, queue_update, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -116,9 +118,15 @@ pub(crate) async fn update(
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
     let changes = wire::QueueOptions::from(options);
+    let mut notes = Vec::new();
+    if change_effect::may_erase_records(&changes)
+        && let Ok(before) = session.ask(op::QueueInfo, &wire::QueueName { name: name.clone() }).await
+    {
+        notes = change_effect::of_records(&changes, &before, SystemTime::now());
+    }
     let queue =
         session.ask(op::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()), ..wire::QueueUpdate::default() }).await?;
-    let notes = queue_update::notes(&changes, &queue);
+    notes.extend(queue_update::notes(&changes, &queue));
     Ok(Json(Queue { notes, ..with_controls(&mut session, queue).await? }))
 }
 
@@ -131,7 +139,7 @@ pub(crate) struct DeleteQuery {
     with_dead_letters: bool,
 }
 
-/// Delete a queue with its messages, groups and contract
+/// Delete a queue with its messages, records, groups and contract
 ///
 /// Its dead letters stay in the queue `QUEUE.dlq`, unless the query says `with_dead_letters`.
 #[utoipa::path(

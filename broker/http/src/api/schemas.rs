@@ -18,7 +18,7 @@ use crate::HttpState;
 use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session};
 use crate::problem::Problem;
 use qwerq_contracts::compatibility::{Version, compare, is_break};
-use qwerq_contracts::{bundled, proto_text};
+use qwerq_contracts::{Answer, bundled, proto_text};
 
 use super::candidate::{Candidate, CandidateQuery, ProposedContract, ServiceCandidate};
 
@@ -365,8 +365,7 @@ fn at_least_one(version: u32) -> Result<u32, Problem> {
 
 fn linked(schema: &wire::SchemaResponse) -> Result<Version, Problem> {
     let version = schema.version.clone().unwrap_or_default();
-    let reply = Some(version.reply_type.as_str()).filter(|reply| !reply.is_empty());
-    Version::compile(&schema.descriptor_set, &version.message_type, reply)
+    Version::compile(&schema.descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type))
         .map_err(|error| Problem::new(ErrorCode::Internal, format!("cannot read version {}: {error}", version.version)))
 }
 

@@ -64,6 +64,8 @@ pub struct Schema {
     pub rules: String,
     /// Only of a registration: value rules that have no effect, each with its place and the reason.
     pub rule_warnings: Vec<String>,
+    /// Only of a registration: sentences for people, for example that the queue keeps no records and so no results.
+    pub notes: Vec<String>,
 }
 
 impl Schema {
@@ -82,6 +84,7 @@ impl Schema {
             value_rules: response.value_rules,
             rules: response.rules,
             rule_warnings: response.rule_warnings,
+            notes: response.notes,
         })
     }
 }
@@ -253,7 +256,6 @@ impl Client {
     /// # Errors
     /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules.
     pub async fn register_schema_with_rules(&self, schema: NewSchema, rules: Option<&str>, known_clients: bool) -> Result<Schema, Error> {
-        let needs = rules.and(feature::Feature::Values.needed_for("value rules"));
         let request = wire::SchemaRegister {
             queue: schema.queue,
             descriptor_set: schema.descriptor_set,
@@ -264,8 +266,19 @@ impl Client {
             dry_run: schema.dry_run,
             compatibility_for: if known_clients { "known-clients" } else { "" }.to_owned(),
             rules: rules.unwrap_or_default().to_owned(),
+            result_type: String::new(),
         };
-        Schema::from_wire(self.ask_needing(needs, op::SchemaRegister, &request).await?)
+        self.register_contract(&request).await
+    }
+
+    /// Registers a schema with all that the protocol offers, such as the type of results. The request may get more fields.
+    ///
+    /// # Errors
+    /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules or a result type.
+    pub async fn register_contract(&self, request: &wire::SchemaRegister) -> Result<Schema, Error> {
+        let result = feature::Feature::V0_1_1.needed_for("a result type").filter(|_| !request.result_type.is_empty());
+        let rules = feature::Feature::Values.needed_for("value rules").filter(|_| !request.rules.is_empty());
+        Schema::from_wire(self.ask_needing(result.or(rules), op::SchemaRegister, request).await?)
     }
 
     /// A version of a queue's contract; `None`: the active one.

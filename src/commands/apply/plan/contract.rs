@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use qwerq::{Client, NewSchema, Schema, SchemaFinding, SchemaVersion};
-use qwerq_contracts::Contract;
+use qwerq::{Client, Schema, SchemaFinding, SchemaVersion};
 use qwerq_contracts::compatibility::{Candidate, Verdict, is_break, is_stricter_rule};
+use qwerq_contracts::{Answer, Contract};
 use qwerq_core::options::{Against, Level, Rules};
-use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, LANE_RULE, SCHEDULE_RULE};
+use qwerq_proto::wire::SchemaRegister;
+use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, FIND_RULE, LANE_RULE, SCHEDULE_RULE};
 use toml::Value;
 
 use super::{Change, Kind, Planner, Run, differences};
@@ -46,28 +47,25 @@ pub(in crate::commands::apply) struct Compiled {
 type Identity = (Vec<u8>, predefined::Rules);
 
 impl Compiled {
-    fn get(&self, fingerprint: &[u8], set: &Bytes, message_type: &str, reply_type: Option<&str>) -> Result<Rc<Typed>, String> {
-        let identity = (fingerprint.to_vec(), self.predefined.of(set, message_type, reply_type));
+    fn get(&self, fingerprint: &[u8], set: &Bytes, message_type: &str, answer: Answer<'_>) -> Result<Rc<Typed>, String> {
+        let identity = (fingerprint.to_vec(), self.predefined.of(set, message_type, answer));
         if let Some(known) = self.contracts.borrow().get(&identity) {
             return Ok(Rc::clone(known));
         }
-        let contract = Contract::restore(set, message_type, reply_type).map_err(|error| error.to_string())?;
+        let contract = Contract::restore(set, message_type, answer).map_err(|error| error.to_string())?;
         let typed = Rc::new(Typed { contract, descriptor_set: set.clone(), json: OnceCell::new() });
         self.contracts.borrow_mut().insert(identity, Rc::clone(&typed));
         Ok(typed)
     }
 
     fn of_broker(&self, Schema { version, descriptor_set, .. }: &Schema) -> Result<Rc<Typed>, String> {
-        self.get(&version.fingerprint, descriptor_set, &version.message_type, reply_of(version))
+        self.get(&version.fingerprint, descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type))
     }
 }
 
-fn reply_of(version: &SchemaVersion) -> Option<&str> {
-    Some(version.reply_type.as_str()).filter(|name| !name.is_empty())
-}
-
-fn keys(message_type: &str, reply_type: Option<&str>, version: Option<u32>) -> Vec<(String, Value)> {
-    let keys = [("message", Some(message_type.into())), ("reply", reply_type.map(Value::from)), ("version", version.map(Value::from))];
+fn keys([message, reply, result]: [&str; 3], version: Option<u32>) -> Vec<(String, Value)> {
+    let name = |name: &str| (!name.is_empty()).then(|| Value::from(name));
+    let keys = [("message", name(message)), ("reply", name(reply)), ("result", name(result)), ("version", version.map(Value::from))];
     keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }
 
@@ -78,6 +76,7 @@ impl Planner<'_> {
         self.has_new_contract = new.is_some_and(|(_, fingerprint)| active.is_none_or(|active| active.fingerprint != fingerprint[..]));
         let is_used = self.has_new_contract && self.found.is_some()
             || self.options.lane_by != self.options_before.lane_by
+            || self.options.find_by != self.options_before.find_by
             || self.options.rules != self.options_before.rules
             || !wanted.schedules.is_empty()
             || wanted.groups.iter().any(|group| group.filter.is_some());
@@ -86,7 +85,7 @@ impl Planner<'_> {
             None => None,
         };
         let of_file = new.filter(|_| is_used).map(|(schema, fingerprint)| {
-            run.compiled.get(fingerprint, &schema.descriptor_set, &schema.message_type, schema.reply_type.as_deref())
+            run.compiled.get(fingerprint, &schema.descriptor_set, &schema.message_type, Answer::of(&schema.reply_type, &schema.result_type))
         });
         let of_broker = stored.as_ref().map(|schema| run.compiled.of_broker(schema));
         let (of_file, of_broker) = (self.readable(of_file), self.readable(of_broker));
@@ -100,9 +99,9 @@ impl Planner<'_> {
     }
 
     /// Notes a mistake if the file gives a predefined rule another expression than the version with the same fingerprint has.
-    async fn changes_predefined_rule(&mut self, run: &Run<'_>, new: &NewSchema, version: u32) -> Result<bool, qwerq::Error> {
+    async fn changes_predefined_rule(&mut self, run: &Run<'_>, new: &SchemaRegister, version: u32) -> Result<bool, qwerq::Error> {
         let (queue, predefined) = (&self.wanted.name, &run.compiled.predefined);
-        let rules = predefined.of(&new.descriptor_set, &new.message_type, new.reply_type.as_deref());
+        let rules = predefined.of(&new.descriptor_set, &new.message_type, Answer::of(&new.reply_type, &new.result_type));
         if rules.is_empty() {
             return Ok(false);
         }
@@ -120,7 +119,13 @@ impl Planner<'_> {
         outcome?.map_err(|why| self.plan.mistakes.note(&place, format!("the contract cannot be read: {why}"), help)).ok()
     }
 
-    async fn plan_version(&mut self, run: &Run<'_>, new: &NewSchema, fingerprint: &[u8], old: Option<&Schema>) -> Result<(), qwerq::Error> {
+    async fn plan_version(
+        &mut self,
+        run: &Run<'_>,
+        new: &SchemaRegister,
+        fingerprint: &[u8],
+        old: Option<&Schema>,
+    ) -> Result<(), qwerq::Error> {
         let (queue, place) = (&self.wanted.name, self.place_of_contract());
         let mut versions = if old.is_some() { run.client.schema_versions(queue).await? } else { Vec::new() };
         // An old broker may list the versions of all queues.
@@ -133,7 +138,7 @@ impl Planner<'_> {
         }
         let number = known.unwrap_or_else(|| versions.iter().map(|version| version.version).max().unwrap_or(0) + 1);
         let rules = (self.options.rules != self.options_before.rules).then(|| self.options.rules.to_string());
-        let asked = run.client.register_schema_with_rules(NewSchema { dry_run: true, ..new.clone() }, rules.as_deref(), false).await;
+        let asked = run.client.register_contract(&SchemaRegister { dry_run: true, rules: rules.unwrap_or_default(), ..new.clone() }).await;
         let checked = match asked {
             Ok(checked) => Some(checked),
             Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => None,
@@ -141,10 +146,13 @@ impl Planner<'_> {
             Err(error) if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_senseless_rules() => None,
             Err(error) => return Err(error),
         };
-        let before = old.map(|old| keys(&old.version.message_type, reply_of(&old.version), Some(old.version.version))).unwrap_or_default();
-        let after = keys(&new.message_type, new.reply_type.as_deref(), old.map(|_| number));
-        let mut change = Change::new(old.is_none(), Kind::Contract, "", &place, differences(&before, &after));
+        let before = old.map(|old| &old.version).map(|old| keys([&old.message_type, &old.reply_type, &old.result_type], Some(old.version)));
+        let after = keys([&new.message_type, &new.reply_type, &new.result_type], old.map(|_| number));
+        let mut change = Change::new(old.is_none(), Kind::Contract, "", &place, differences(&before.unwrap_or_default(), &after));
         change.notes.extend(checked.iter().flat_map(|checked| checked.rule_warnings.clone()));
+        if !new.result_type.is_empty() && self.options.keep_finished_ms == 0 {
+            change.notes.push("a result stays in the record of its message, so the queue needs `keep_finished`".to_owned());
+        }
         if let Some(old) = old {
             change.notes.extend(known.map(|version| format!("version {version} becomes active again; is this checkout up to date?")));
             if !old.sources.is_empty() && !new.sources.is_empty() {
@@ -156,7 +164,9 @@ impl Planner<'_> {
                 None => self.compare(run.client, &run.compiled, &versions, known).await?,
             };
             // The other parts of the plan clear these out of the way.
-            change.findings.retain(|finding| ![DEAD_LETTER_RULE, LANE_RULE, FILTER_RULE, SCHEDULE_RULE].contains(&finding.rule.as_str()));
+            change
+                .findings
+                .retain(|finding| ![DEAD_LETTER_RULE, LANE_RULE, FIND_RULE, FILTER_RULE, SCHEDULE_RULE].contains(&finding.rule.as_str()));
         }
         let (breaks, is_forced) = (change.findings.iter().find(|finding| is_break(finding)), run.forced.contains(queue));
         if let Some(first) = breaks.filter(|_| !is_forced) {
@@ -167,7 +177,7 @@ impl Planner<'_> {
             let help = format!("change it as `instead` says, or use `--force {queue}` if nobody is left to break");
             self.plan.mistakes.note(&place, format!("the new contract of `{queue}` breaks {broken}"), help);
         }
-        self.step(Phase::Contract, Step::Register(NewSchema { force: is_forced, ..new.clone() }));
+        self.step(Phase::Contract, Step::Register(SchemaRegister { force: is_forced, ..new.clone() }));
         self.plan.changes.push(change);
         Ok(())
     }

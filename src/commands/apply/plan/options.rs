@@ -1,16 +1,42 @@
-//! The options of a queue. Most are set before the contract; the field of the lanes, enforced value rules and
+//! The options of a queue. Most are set before the contract; those that name a field, enforced value rules and
 //! `groups = "declared"` come after it. The dead letter queue comes last.
+
+use std::time::SystemTime;
 
 use qwerq_broker::queue_options::{merged, options_on_wire};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::{Groups, Mode, Rules, SchemaMode};
 use qwerq_proto::queue_option::{QUEUE_OPTIONS, given};
-use qwerq_proto::{queue_update, wire};
+use qwerq_proto::{change_effect, queue_update, wire};
 
 use super::{Change, Kind, Planner, differences};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::input::setting::Setting;
 use crate::output::keys;
+
+/// An option that names a field of the contract.
+struct FieldOption {
+    key: &'static str,
+    /// Stands between "the queue" and the field.
+    purpose: &'static str,
+    path: fn(&QueueOptions) -> &str,
+    on_wire: fn(&mut wire::QueueOptions) -> &mut Option<String>,
+}
+
+const FIELD_OPTIONS: [FieldOption; 2] = [
+    FieldOption {
+        key: "lane_by",
+        purpose: "takes its lanes from",
+        path: |options| &options.lane_by,
+        on_wire: |options| &mut options.lane_by,
+    },
+    FieldOption {
+        key: "find_by",
+        purpose: "finds its messages by",
+        path: |options| &options.find_by,
+        on_wire: |options| &mut options.find_by,
+    },
+];
 
 /// The fields of `all` that `pattern` has.
 pub(super) fn part(all: &wire::QueueOptions, pattern: &wire::QueueOptions) -> wire::QueueOptions {
@@ -80,7 +106,9 @@ impl Planner<'_> {
     }
 
     pub(super) fn plan_options(&mut self, mut changes: wire::QueueOptions) {
-        self.check_lane_field();
+        for option in &FIELD_OPTIONS {
+            self.check_field(option);
+        }
         self.check_value_rules();
         let longest_wait_ms = self.options_before.retry_backoff_max_ms;
         let before = self.found.map(|found| keys::of_options(&part(&found.options, &changes), longest_wait_ms)).unwrap_or_default();
@@ -107,47 +135,52 @@ impl Planner<'_> {
         change
             .notes
             .extend(queue_update::notes(&changes, &wire::QueueInfo { options: Some(on_wire(&self.options)), ..found.info.clone() }));
+        let erased = change_effect::of_records(&changes, &found.info, SystemTime::now());
+        change.notes.extend(erased.iter().cloned());
+        self.plan.losses.extend(erased);
         self.plan.changes.push(change);
         // Schedules must keep the rules before the queue enforces them.
         let rules = changes.rules.take_if(|_| self.options.rules == Rules::Enforce);
         // A consumer that starts before its group exists would be refused, and would not try again.
         let groups = changes.groups.take_if(|_| self.options.groups == Groups::Declared);
-        let has_field_now = self.contract_before.as_ref().is_some_and(|typed| typed.contract.lane_field(&self.options.lane_by).is_ok());
-        let lane_by = changes.lane_by.take_if(|_| !self.options.lane_by.is_empty() && !has_field_now);
-        let old_path = &self.options_before.lane_by;
-        if lane_by.is_some()
-            && !old_path.is_empty()
-            && self.contract.as_ref().is_some_and(|typed| typed.contract.lane_field(old_path).is_err())
-        {
-            changes.lane_by = Some("none".to_owned());
+        let mut fields = wire::QueueOptions::default();
+        for option in &FIELD_OPTIONS {
+            *(option.on_wire)(&mut fields) = self.field_after_contract(option, (option.on_wire)(&mut changes));
         }
         let none = wire::QueueOptions::default;
-        let updates = [
-            (Phase::Queue, changes),
-            (Phase::Lanes, wire::QueueOptions { lane_by, ..none() }),
-            (Phase::Finish, wire::QueueOptions { rules, groups, ..none() }),
-        ];
+        let updates = [(Phase::Queue, changes), (Phase::Lanes, fields), (Phase::Finish, wire::QueueOptions { rules, groups, ..none() })];
         for (phase, options) in updates.into_iter().filter(|(_, options)| *options != none()) {
             self.step(phase, Step::UpdateQueue(Box::new(options)));
         }
     }
 
-    fn check_lane_field(&mut self) {
-        let path = &self.options.lane_by;
-        if path.is_empty() || !self.has_new_contract && *path == self.options_before.lane_by {
+    /// Takes a field out of `change` if only the new contract has it. Until then the queue names none, if that contract lacks the old one.
+    fn field_after_contract(&self, option: &FieldOption, change: &mut Option<String>) -> Option<String> {
+        let (old_path, path) = ((option.path)(&self.options_before), (option.path)(&self.options));
+        let has_field_now = self.contract_before.as_ref().is_some_and(|typed| typed.contract.lane_field(path).is_ok());
+        let later = change.take_if(|_| !path.is_empty() && !has_field_now)?;
+        if !old_path.is_empty() && self.contract.as_ref().is_some_and(|typed| typed.contract.lane_field(old_path).is_err()) {
+            *change = Some("none".to_owned());
+        }
+        Some(later)
+    }
+
+    fn check_field(&mut self, option: &FieldOption) {
+        let (key, path) = (option.key, (option.path)(&self.options));
+        if path.is_empty() || !self.has_new_contract && path == (option.path)(&self.options_before) {
             return;
         }
         let Some(typed) = &self.contract else {
-            let what = format!("lane_by names a field of the contract, and `{}` has none", self.wanted.name);
-            let place = self.wanted.place_of("lane_by").unwrap_or(&self.wanted.place);
-            return self.plan.mistakes.note(place, what, "give the queue a contract with `message`, or remove `lane_by`");
+            let what = format!("{key} names a field of the contract, and `{}` has none", self.wanted.name);
+            let place = self.wanted.place_of(key).unwrap_or(&self.wanted.place);
+            return self.plan.mistakes.note(place, what, format!("give the queue a contract with `message`, or remove `{key}`"));
         };
         let Err(wrong) = typed.contract.lane_field(path) else { return };
-        match self.wanted.place_of("lane_by") {
-            Some(place) => self.plan.mistakes.note(place, format!("lane_by cannot be `{path}`: {}", wrong.cause()), wrong.suggestion()),
+        match self.wanted.place_of(key) {
+            Some(place) => self.plan.mistakes.note(place, format!("{key} cannot be `{path}`: {}", wrong.cause()), wrong.suggestion()),
             None => {
-                let (what, place) = (format!("the queue takes its lanes from `{path}`, but {}", wrong.cause()), self.place_of_contract());
-                self.plan.mistakes.note(&place, what, "keep the field, or set `lane_by` to another field or to \"none\"");
+                let (what, place) = (format!("the queue {} `{path}`, but {}", option.purpose, wrong.cause()), self.place_of_contract());
+                self.plan.mistakes.note(&place, what, format!("keep the field, or set `{key}` to another field or to \"none\""));
             }
         }
     }

@@ -2,10 +2,12 @@
 //!
 //! It plans no step. `schedules.rs` and `sqs.rs` prune their subjects themselves.
 
+use std::time::SystemTime;
+
 use qwerq_broker::queue_options::merged;
 use qwerq_core::QueueOptions;
 use qwerq_proto::queue_option::{QueueOption, ValueKind, given};
-use qwerq_proto::wire;
+use qwerq_proto::{change_effect, wire};
 use qwerq_sqs::declared::Declared;
 use toml::Value;
 
@@ -111,13 +113,16 @@ fn defaults_for(found: &Setup, of_broker: Option<&wire::QueueOptions>) -> wire::
     on_wire(&of_queues.and_then(|defaults| merged(&defaults, &mode, true)).unwrap_or_default())
 }
 
-/// Whether an option could delete messages that the queue has now, if it had its value of `pruned`.
+/// Whether an option could delete messages or records that the queue has now, if it had its value of `pruned`.
 fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::QueueInfo) -> bool {
     let is_stream = pruned.mode() == "stream";
     let messages = if is_stream { info.next_seq - info.first_seq } else { info.depth };
     let drops_oldest = is_stream || pruned.on_full() == "drop-oldest";
     let (has_too_many, is_too_large) = ((1..messages).contains(&pruned.max_messages()), (1..info.bytes).contains(&pruned.max_bytes()));
     match option.name {
+        "keep_finished_ms" | "keep_finished_bytes" => {
+            !change_effect::of_records(&fields(option, pruned), info, SystemTime::now()).is_empty()
+        }
         _ if messages == 0 => false,
         "max_messages" => drops_oldest && has_too_many,
         "max_bytes" => drops_oldest && is_too_large,

@@ -1,0 +1,50 @@
+//! What has happened to a message in one group, as the search and the list of finished messages show it.
+
+use qwerq_broker::quantity;
+use qwerq_json::{Event, Payload};
+use qwerq_proto::wire;
+
+use super::message::{MessageView, PageContracts};
+use super::time::Time;
+use super::visit::Visit;
+
+/// What timeline.html prints.
+pub(super) struct Timeline {
+    pub(super) group: String,
+    /// Its failed attempts, and then where it stands.
+    pub(super) events: Vec<EventView>,
+    /// The last of them.
+    pub(super) last: EventView,
+    pub(super) result: Option<String>,
+}
+
+pub(super) struct EventView {
+    /// Unknown: it holds now.
+    pub(super) time: Time,
+    pub(super) text: String,
+    pub(super) is_failure: bool,
+}
+
+impl From<Event> for EventView {
+    fn from(Event { at_ms, text, is_failure }: Event) -> EventView {
+        EventView { time: Time::at(at_ms.unwrap_or(0)), text, is_failure }
+    }
+}
+
+/// A message of `queue` with its timeline. `contracts` are those of that queue.
+pub(super) async fn view(visit: &mut Visit, contracts: &mut PageContracts, queue: &str, tracked: wire::Tracked) -> (MessageView, Timeline) {
+    let result_type = visit.result_type(queue, tracked.result_version).await;
+    let timeline = Timeline {
+        events: Event::all(&tracked).into_iter().map(EventView::from).collect(),
+        last: Event::last(&tracked).into(),
+        result: tracked.result.map(|result| Payload::new(&result, result_type.as_ref()).words()),
+        group: tracked.group,
+    };
+    let mut message = contracts.view(visit, tracked.message.unwrap_or_default()).await;
+    if tracked.payload_left_out {
+        let size = quantity::bytes(tracked.payload_bytes);
+        let words = format!("(the record has no room for its payload of {size})");
+        message = MessageView { size, glimpse: words.clone(), body: words, form: "text", violation: None, note: None, ..message };
+    }
+    (message, timeline)
+}

@@ -1,0 +1,140 @@
+//! /api/v1/find: messages by their id or a value, in all queues and every state. And the status of one message.
+
+use axum::Json;
+use axum::extract::State;
+use qwerq_json::{Findings, MessageStatus, TrackedMessage, non_empty};
+use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, name, op, wire};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{Path, Query, Session, limit};
+use crate::problem::Problem;
+
+use super::message::{decode_tracked, parse_id};
+
+/// The most queues in which one request looks.
+const QUEUES_MAX: u32 = 1_000;
+
+/// A request looks in no further queue when it has found so many messages, or so many bytes of payloads and results.
+const FOUND_MAX: usize = 1_000;
+const FOUND_BYTES_MAX: usize = 8 << 20;
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(find_messages)).routes(routes!(message_status))
+}
+
+/// What to look for.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FindQuery {
+    /// The id of a message, the whole value of the field that a queue names in `find_by`, or else an ordering key.
+    #[param(example = "4711", min_length = 1, max_length = 1024)]
+    value: String,
+    /// Only in this queue. Default: all that the token may look at.
+    queue: Option<String>,
+    /// The `next` of the page before.
+    after: Option<String>,
+    /// The most messages of each queue, the newest ones: 100 by default, and at most 1,000.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+}
+
+/// What was found.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FoundMessages {
+    /// One for each message and group, the oldest publish first.
+    messages: Vec<TrackedMessage>,
+    /// Sentences for people. If nothing was found, they say how far back the records reach, or how to switch them on.
+    notes: Vec<String>,
+    /// There are more queues: request the next page with `after` set to this.
+    next: Option<String>,
+}
+
+/// Find messages in all queues and every state
+#[utoipa::path(
+    get, path = "/api/v1/find", tag = "messages", params(FindQuery),
+    responses((status = 200, description = "The messages, also dead letters and finished ones", body = FoundMessages))
+)]
+pub(crate) async fn find_messages(
+    State(state): State<HttpState>,
+    Session(mut session): Session,
+    Query(query): Query<FindQuery>,
+) -> Result<Json<FoundMessages>, Problem> {
+    let max = u32::try_from(limit(query.limit, 100, 1_000)?).expect("1,000 at most");
+    if !(1..=FIND_VALUE_BYTES_MAX).contains(&query.value.len()) {
+        let text = format!("value has {} bytes; it has 1 to {FIND_VALUE_BYTES_MAX}", query.value.len());
+        return Err(Problem::new(ErrorCode::InvalidArgument, text));
+    }
+    let (queues, mut next) = if let Some(queue) = &query.queue {
+        let name = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue).to_owned();
+        (vec![session.ask(op::QueueInfo, &wire::QueueName { name }).await?], None)
+    } else {
+        let list = wire::QueueList { after: query.after.unwrap_or_default(), limit: QUEUES_MAX, ..wire::QueueList::default() };
+        let listed = session.ask(op::QueueList, &list).await?;
+        (listed.queues, non_empty(listed.next))
+    };
+    let (mut findings, mut bytes) = (Findings::default(), 0);
+    for (at, queue) in queues.iter().enumerate().filter(|(_, queue)| Findings::searches(&queue.name)) {
+        if findings.count() >= FOUND_MAX || bytes >= FOUND_BYTES_MAX {
+            next = Some(queues[at - 1].name.clone());
+            break;
+        }
+        match session.ask(op::Find, &wire::Find { queue: queue.name.clone(), value: query.value.clone(), max }).await {
+            Ok(found) => {
+                bytes += found.messages.iter().map(size).sum::<usize>();
+                findings.add(queue, found);
+            }
+            // It was deleted meanwhile.
+            Err(error) if error.known_code() == Some(ErrorCode::QueueNotFound) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let (found, notes) = findings.end();
+    let mut messages = Vec::with_capacity(found.len());
+    for (queue, tracked) in &found {
+        messages.push(decode_tracked(&mut session, &state.contracts, queue, tracked).await);
+    }
+    Ok(Json(FoundMessages { messages, notes, next }))
+}
+
+fn size(tracked: &wire::Tracked) -> usize {
+    tracked.message.as_ref().map_or(0, |message| message.payload.len()) + tracked.result().len()
+}
+
+/// Whose status.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct MessageStatusQuery {
+    /// The consumer group. Default: the queue's only group, or else `default`.
+    group: Option<String>,
+}
+
+/// Get the status of a message
+///
+/// Its state, attempt and progress, and its result or error. Of several messages with the id, the newest counts. A token with only the
+/// right `publish` gets no result and no error.
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/messages/{message}/status", tag = "messages",
+    params(
+        ("queue" = String, Path, description = "Its name"),
+        ("message" = String, Path, description = "The id of the message", example = "01KBCS6XTW0000000000000001"),
+        MessageStatusQuery,
+    ),
+    responses((status = 200, description = "The status; its state may be `unknown`", body = MessageStatus))
+)]
+pub(crate) async fn message_status(
+    State(state): State<HttpState>,
+    Session(mut session): Session,
+    Path((queue, id)): Path<(String, String)>,
+    Query(query): Query<MessageStatusQuery>,
+) -> Result<Json<MessageStatus>, Problem> {
+    let request = wire::MessageStatus { queue, id: parse_id(&id)?, group: query.group.unwrap_or_default(), waits: false };
+    let status = session.ask(op::MessageStatus, &request).await?;
+    let typed = state.contracts.version(&mut session, &request.queue, status.result_version).await;
+    Ok(Json(MessageStatus::new(status, typed.as_ref().and_then(|typed| typed.types.result.as_ref()))))
+}

@@ -1,0 +1,117 @@
+//! /api/v1/queues/{queue}/finished: the records of finished messages, and erasing them.
+
+use axum::Json;
+use axum::extract::State;
+use qwerq_json::{Purged, Records, Searched, TrackedMessage};
+use qwerq_proto::{op, wire};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{NoBody, Nothing, Path, Query, Session, limit};
+use crate::problem::Problem;
+
+use super::message::decode_tracked;
+use super::peek::{STEPS_MAX, time};
+use super::searched;
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(list_finished)).routes(routes!(purge_finished))
+}
+
+/// Which finished messages.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct FinishedQuery {
+    /// Only those that this group has ended.
+    group: Option<String>,
+    /// `acknowledged`, `dead-lettered`, `dropped` or `expired`.
+    #[param(pattern = "^(acknowledged|dead-lettered|dropped|expired)?$")]
+    outcome: Option<String>,
+    /// Only those whose payload matches this CEL expression.
+    #[serde(rename = "where")]
+    #[param(rename = "where", example = "total_cents > 10000")]
+    filter: Option<String>,
+    /// Only those that ended at or after this time.
+    #[param(format = DateTime)]
+    since: Option<String>,
+    /// Only those that ended before this time.
+    #[param(format = DateTime)]
+    until: Option<String>,
+    /// The `next` of the page before.
+    before: Option<u64>,
+    /// The size of the page: 20 by default, and at most 1,000.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+}
+
+/// Finished messages, the newest first.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FinishedPage {
+    messages: Vec<TrackedMessage>,
+    /// There may be more: request the next page with `before` set to this. A page may be short or empty and still have a next.
+    next: Option<u64>,
+    /// All records of the queue. Null: it keeps none; its option `keep_finished_ms` switches them on.
+    records: Option<Records>,
+    /// Only with `where`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    searched: Option<Searched>,
+}
+
+/// List finished messages
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/finished", tag = "messages",
+    params(("queue" = String, Path, description = "Its name"), FinishedQuery),
+    responses((status = 200, description = "One record for each message and group, the newest first", body = FinishedPage))
+)]
+pub(crate) async fn list_finished(
+    State(state): State<HttpState>,
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    Query(query): Query<FinishedQuery>,
+) -> Result<Json<FinishedPage>, Problem> {
+    let mut list = wire::RecordList {
+        queue,
+        group: query.group.unwrap_or_default(),
+        outcome: query.outcome.unwrap_or_default(),
+        filter: searched::filter(query.filter)?,
+        since_ms: time("since", query.since)?,
+        until_ms: time("until", query.until)?,
+        before: query.before,
+        max: u32::try_from(limit(query.limit, 20, 1_000)?).expect("1,000 at most"),
+    };
+    let mut page = FinishedPage { messages: Vec::new(), next: None, records: None, searched: None };
+    // A reply bounds the bytes of a page, so the first one with a record ends it.
+    for _ in 0..STEPS_MAX {
+        let step = session.ask(op::RecordList, &list).await?;
+        for record in &step.records {
+            page.messages.push(decode_tracked(&mut session, &state.contracts, &list.queue, record).await);
+        }
+        Searched::add(&mut page.searched, step.searched);
+        (page.next, page.records, list.before) = (step.next, step.info.map(Records::from), step.next);
+        if page.next.is_none() || !page.messages.is_empty() {
+            break;
+        }
+    }
+    Ok(Json(page))
+}
+
+/// Erase the records of all finished messages
+///
+/// With their results. The queue's other messages stay, and it keeps new records as before.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    request_body = Nothing,
+    responses((status = 200, description = "How many there were", body = Purged))
+)]
+pub(crate) async fn purge_finished(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+    NoBody: NoBody,
+) -> Result<Json<Purged>, Problem> {
+    let purged = session.ask(op::RecordsPurge, &wire::QueueName { name }).await?;
+    Ok(Json(Purged { purged: purged.messages, searched: None }))
+}

@@ -1,0 +1,57 @@
+//! /api/v1/queues/{queue}/progress: how far the handler of a fetched message is.
+
+use axum::http::StatusCode;
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
+use serde::Deserialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{JsonBody, Path, Session};
+use crate::problem::Problem;
+
+use super::leases::{lease_id, of_another_queue};
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(report_progress))
+}
+
+/// A report of progress.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ProgressRequest {
+    /// The `lease_id` of the fetched message.
+    lease_id: String,
+    /// 0 to 100. More counts as 100.
+    #[schema(example = 40)]
+    percent: u32,
+    /// What the handler does now. The broker keeps 256 bytes of it.
+    #[serde(default)]
+    text: String,
+}
+
+/// Report progress
+///
+/// The status of the message has the last report until the lease ends. A report is not stored, and renews no lease.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/progress", tag = "messages", params(("queue" = String, Path, description = "Its name")),
+    request_body = ProgressRequest,
+    responses((status = 204, description = "The broker has it"))
+)]
+pub(crate) async fn report_progress(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(request): JsonBody<ProgressRequest>,
+) -> Result<StatusCode, Problem> {
+    session.demand_consume(Opcode::Progress, &queue)?;
+    let lease_id = lease_id(&request.lease_id, "lease_id")?;
+    if session.broker().leased_from(vec![lease_id.clone()]).await.iter().flatten().any(|of| **of != *queue) {
+        return Err(of_another_queue(&queue).into());
+    }
+    let progress = wire::Progress { lease_id, confirm: true, percent: request.percent, text: request.text };
+    match session.ask(op::Progress, &progress).await?.refused.pop() {
+        Some(refused) => Err(refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale")).into()),
+        None => Ok(StatusCode::NO_CONTENT),
+    }
+}

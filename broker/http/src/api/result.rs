@@ -1,0 +1,39 @@
+//! The result in an ack, from JSON to its bytes.
+
+use bytes::Bytes;
+use qwerq_proto::ErrorCode;
+use qwerq_web::contracts::Typed;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use crate::problem::Problem;
+
+use super::new_message::payload;
+
+/// What a handler has returned, at most 64 KiB. Give one of the three fields.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct NewResult {
+    /// In protobuf's JSON, by the contract's result type. Without such a type the JSON itself is the result.
+    #[schema(value_type = Option<Value>)]
+    body: Option<Box<RawValue>>,
+    /// As text.
+    payload_text: Option<String>,
+    /// In base64.
+    payload_base64: Option<String>,
+}
+
+impl NewResult {
+    /// `typed` is the active version of the queue's contract. A `body` that breaks its result type gives `schema-violation`.
+    pub(crate) fn into_bytes(self, typed: Option<&Typed>) -> Result<Bytes, Problem> {
+        let bytes = payload(self.body.as_deref(), self.payload_text.as_deref(), self.payload_base64.as_deref(), None)?;
+        let empty =
+            || Problem::new(ErrorCode::InvalidArgument, "the result is empty: put it into `body`, as in {\"body\": {\"pages\": 3}}");
+        let bytes = bytes.ok_or_else(empty)?;
+        match typed.and_then(|typed| Some((typed, typed.types.result.as_ref()?))) {
+            Some((typed, result_type)) if self.body.is_some() => Ok(typed.decode_as(result_type, &bytes)?),
+            _ => Ok(bytes),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Joins the replies to FIND of several queues: the messages in the order of their publishes, and what the search could not see.
+
+use qwerq_proto::{name, wire};
+
+/// Queues that the notes of a search without a hit name one by one.
+const NAMED_MAX: usize = 10;
+
+/// What a search in several queues has found so far.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// Each message with its queue.
+    messages: Vec<(String, wire::Tracked)>,
+    /// Notes that count in any case.
+    notes: Vec<String>,
+    /// The notes of each queue that has records and no hit.
+    reaches: Vec<Vec<String>>,
+    /// The queues in which a finished message leaves no trace.
+    without_records: Vec<String>,
+}
+
+impl Findings {
+    /// Whether FIND takes this queue. The dead letters in `QUEUE.dlq` are found through `QUEUE`.
+    #[must_use]
+    pub fn searches(queue: &str) -> bool {
+        !name::is_dlq(queue)
+    }
+
+    /// How to switch on the records of a queue.
+    #[must_use]
+    pub fn advice(queue: &str) -> String {
+        format!("`qwer-q queue update {queue} --keep-finished 7d` keeps a record of each message that finishes from now on")
+    }
+
+    /// Adds the reply of one queue.
+    pub fn add(&mut self, queue: &wire::QueueInfo, found: wire::Found) {
+        let is_stream = queue.options.as_ref().is_some_and(|options| options.mode() == "stream");
+        if !found.messages.is_empty() {
+            self.notes.extend(found.notes);
+        } else if found.records.is_some() {
+            self.reaches.push(found.notes);
+        } else if !is_stream {
+            self.without_records.push(queue.name.clone());
+        }
+        if found.more {
+            self.notes.push(format!("queue `{}` has more that match; these are the newest {}", queue.name, found.messages.len()));
+        }
+        self.messages.extend(found.messages.into_iter().map(|tracked| (queue.name.clone(), tracked)));
+    }
+
+    /// How many messages it has, each counted once for each group.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.messages.len()
+    }
+
+    /// The messages with their queues, the oldest publish first, and sentences for people. Without a message they say how far back the
+    /// records reach, or how to switch them on.
+    #[must_use]
+    pub fn end(self) -> (Vec<(String, wire::Tracked)>, Vec<String>) {
+        let Findings { mut messages, mut notes, reaches, without_records } = self;
+        messages.sort_by_key(|(_, tracked)| tracked.message.as_ref().map(|message| message.published_at_ms));
+        if messages.is_empty() {
+            let others = reaches.len().saturating_sub(NAMED_MAX);
+            notes.extend(reaches.into_iter().take(NAMED_MAX).flatten());
+            notes.extend((others > 0).then(|| format!("`qwer-q queue info QUEUE` says how far back the records of {others} more reach")));
+            notes.extend(no_records(&without_records));
+        }
+        (messages, notes)
+    }
+}
+
+fn no_records(queues: &[String]) -> Option<String> {
+    let (subject, example) = match queues {
+        [] => return None,
+        [only] => (format!("queue `{only}` keeps"), only.as_str()),
+        _ if queues.len() <= NAMED_MAX => (format!("the queues {} keep", queues.join(", ")), "QUEUE"),
+        _ => (format!("{} queues keep", queues.len()), "QUEUE"),
+    };
+    Some(format!("{subject} no records of finished messages; {}", Findings::advice(example)))
+}

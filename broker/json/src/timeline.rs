@@ -1,0 +1,82 @@
+//! What has happened to a message in one group since its publish, as sentences with their times. The command line and the dashboard
+//! show the same ones.
+
+use qwerq_broker::quantity::counted;
+use qwerq_proto::tracked::{outcome, state};
+use qwerq_proto::wire;
+
+use crate::Progress;
+
+/// One line of a timeline.
+#[derive(Debug)]
+pub struct Event {
+    /// When it happened, or will happen. `None`: it holds now.
+    pub at_ms: Option<u64>,
+    /// The sentence. It has text from clients.
+    pub text: String,
+    /// An attempt has failed, or the message has ended without an ack.
+    pub is_failure: bool,
+}
+
+impl Event {
+    /// The failed attempts of a message, and then where it stands. It leaves out the result.
+    #[must_use]
+    pub fn all(tracked: &wire::Tracked) -> Vec<Event> {
+        let failure = |failed: &wire::FailedAttempt| Event {
+            at_ms: Some(failed.at_ms),
+            text: format!("attempt {} failed{}: {}", failed.attempt, part(" in ", &failed.consumer, ""), cause_of(failed)),
+            is_failure: true,
+        };
+        tracked.failures.iter().map(failure).chain([Event::last(tracked)]).collect()
+    }
+
+    /// Where a message stands, or how it has ended.
+    #[must_use]
+    pub fn last(tracked: &wire::Tracked) -> Event {
+        let wire::Tracked { attempt, consumer, .. } = tracked;
+        let (at_ms, text) = match tracked.state.as_str() {
+            state::FINISHED | state::DEAD_LETTER => return ending(tracked),
+            state::DELAYED => (tracked.due_at_ms, "delayed until this time".to_owned()),
+            state::IN_FLIGHT => {
+                let progress = Progress::new(tracked.percent, tracked.progress_text.clone());
+                let progress = progress.map(|progress| format!(", at {}", progress.words())).unwrap_or_default();
+                (tracked.delivered_at_ms, format!("in flight: attempt {attempt} runs{}{progress}", part(" in ", consumer, "")))
+            }
+            state::RETRYING | state::SNOOZED => (tracked.due_at_ms, format!("{}: attempt {attempt} is due at this time", tracked.state)),
+            state::WAITING if *attempt > 1 => (None, format!("waiting for attempt {attempt}")),
+            other => (None, other.to_owned()),
+        };
+        Event { at_ms, text, is_failure: false }
+    }
+}
+
+/// The consumer's reason, or else how the attempt has ended.
+#[must_use]
+pub fn cause_of(failed: &wire::FailedAttempt) -> &str {
+    match failed.how.as_str() {
+        _ if !failed.error.is_empty() => &failed.error,
+        "nack" => "(the consumer gave no reason)",
+        "timeout" => "(the lease ran out)",
+        "disconnect" => "(the consumer's connection ended)",
+        "operator" => "(an operator ended the attempt)",
+        other => other,
+    }
+}
+
+fn ending(tracked: &wire::Tracked) -> Event {
+    let wire::Tracked { attempt, consumer, reason, error, .. } = tracked;
+    let attempts = if *attempt == 0 { String::new() } else { format!(" after {}", counted((*attempt).into(), "attempt", "attempts")) };
+    let cause = format!("{attempts}{}{}", part(" (", reason, ")"), part(": ", error, ""));
+    let (text, is_failure) = match tracked.outcome.as_str() {
+        _ if tracked.state == state::DEAD_LETTER => (format!("dead letter{}{cause}", part(" in ", &tracked.dead_letter_queue, "")), true),
+        outcome::ACKNOWLEDGED => (format!("acknowledged{} in attempt {attempt}", part(" by ", consumer, "")), false),
+        "" => ("finished; no record says how".to_owned(), false),
+        other => (format!("{other}{cause}"), true),
+    };
+    Event { at_ms: tracked.ended_at_ms, text, is_failure }
+}
+
+/// Nothing for an empty text.
+fn part(before: &str, text: &str, after: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("{before}{text}{after}") }
+}

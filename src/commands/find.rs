@@ -1,0 +1,151 @@
+//! `qwer-q find`: what has happened to the messages with an id or a value, in all queues and every state, as one timeline.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use clap::Args;
+use qwerq::{Client, ErrorCode, QueueInfo};
+use qwerq_broker::quantity::counted;
+use qwerq_json::{Event, Findings, TrackedMessage};
+use qwerq_proto::{FIND_VALUE_BYTES_MAX, excerpt, name, size, wire};
+
+use super::message::view::cut;
+use crate::broker::setup::pipelined;
+use crate::broker::{self, BrokerArgs};
+use crate::failure::Failure;
+use crate::input::time;
+use crate::output::message_json::MessageLines;
+use crate::output::table::{Table, Way};
+use crate::output::{Output, note};
+
+/// Characters of a payload or a result that the timeline shows.
+const PAYLOAD_CHARS: usize = 120;
+
+/// What `--help` says below the flags.
+pub(super) const EXAMPLES: &str = "\
+It matches the id of a message, and the field that its queue names in --find-by, or else its ordering key. It finds finished messages in \
+the queues that have --keep-finished. Times are in UTC. If it finds nothing, the exit code is 1.
+
+Examples:
+  qwer-q find 4711
+  qwer-q find 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z -q orders
+  qwer-q find 4711 --json | jq -r '[.queue, .group, .state] | @tsv'";
+
+#[derive(Debug, Args)]
+pub(crate) struct FindArgs {
+    /// The id of a message, the whole value of a field, or an ordering key
+    #[arg(value_name = "VALUE", allow_negative_numbers = true, value_parser = parse_value)]
+    value: String,
+    /// Look only in this queue [default: all that the token may look at]
+    #[arg(short, long, value_name = "QUEUE", value_parser = broker::valid_name)]
+    queue: Option<String>,
+    /// At most this number of messages from each queue, the newest ones
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    count: u32,
+    /// Print one JSON object per message and group
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+fn parse_value(text: &str) -> Result<String, String> {
+    match text.len() {
+        0 => Err("it is empty; write an id, the value of a field, or an ordering key".to_owned()),
+        1..=FIND_VALUE_BYTES_MAX => Ok(text.to_owned()),
+        _ => Err(format!("it is longer than {FIND_VALUE_BYTES_MAX} bytes")),
+    }
+}
+
+pub(crate) fn run(args: FindArgs) -> Result<(), Failure> {
+    broker::block_on(find(args))
+}
+
+async fn find(args: FindArgs) -> Result<(), Failure> {
+    let client = args.broker.connect().await?;
+    let queues = queues(&client, args.queue.as_deref()).await?;
+    let (found, notes) = search(&client, &queues, &args).await?.end();
+    if found.is_empty() {
+        return Err(not_found(&args.value, &queues, notes));
+    }
+    let (mut contracts, mut messages) = (BTreeMap::<String, MessageLines>::new(), Vec::new());
+    for (queue, tracked) in found {
+        let object = contracts.entry(queue.clone()).or_default().tracked(&client, &queue, &tracked).await?;
+        messages.push((tracked, object));
+    }
+    let mut output = Output::stdout();
+    if args.json {
+        messages.iter().try_for_each(|(_, object)| output.json(object))?;
+    } else {
+        timeline(&messages).print(&mut output)?;
+    }
+    output.flush()?;
+    notes.iter().for_each(note);
+    Ok(())
+}
+
+async fn queues(client: &Client, only: Option<&str>) -> Result<Vec<QueueInfo>, Failure> {
+    match only.map(|queue| queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue)) {
+        Some(queue) => Ok(vec![client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?]),
+        None => Ok(client.list_queues().await?.into_iter().filter(|queue| Findings::searches(&queue.name)).collect()),
+    }
+}
+
+async fn search(client: &Client, queues: &[QueueInfo], args: &FindArgs) -> Result<Findings, Failure> {
+    let request = |queue: &QueueInfo| wire::Find { queue: queue.name.clone(), value: args.value.clone(), max: args.count };
+    let requests: Vec<_> = queues.iter().map(request).collect();
+    let mut findings = Findings::default();
+    for (queue, reply) in queues.iter().zip(pipelined(requests.iter().map(|request| client.find(request))).await) {
+        match reply {
+            Ok(found) => findings.add(queue, found),
+            // It was deleted meanwhile.
+            Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {}
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
+                return Err(Failure::failed("unsupported: this broker is too old for `find`, which came with version 0.1.1")
+                    .next_step("upgrade the broker; until then `qwer-q explain QUEUE --id ID` finds a message that is not finished"));
+            }
+            Err(error) => return Err(broker::failure(error, Some(&queue.name))),
+        }
+    }
+    Ok(findings)
+}
+
+fn not_found(value: &str, queues: &[QueueInfo], notes: Vec<String>) -> Failure {
+    let place = match queues {
+        [] => return Failure::failed("message-not-found: the broker has no queue, or the token may look at none"),
+        [only] => format!("queue {}", only.name),
+        _ => counted(queues.len() as u64, "queue", "queues"),
+    };
+    let failure = Failure::failed(format!("message-not-found: nothing in {place} has the id, field or ordering key `{}`", excerpt(value)));
+    notes.into_iter().fold(failure, Failure::context).next_step("`qwer-q queue update QUEUE --find-by FIELD` finds new messages by a field")
+}
+
+/// A row for each publish, each failed attempt and each state, in the order of their times.
+fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
+    let (mut rows, mut published) = (Vec::new(), BTreeSet::new());
+    for (tracked, object) in messages {
+        let published_at_ms = tracked.message.as_ref().map_or(0, |message| message.published_at_ms);
+        // The groups of a queue share a publish.
+        if published.insert((&object.queue, &object.id, published_at_ms)) {
+            let payload = match object.payload_left_out {
+                true => format!("(a payload of {})", size::format(object.payload_bytes)),
+                false => cut(&object.payload.words(), PAYLOAD_CHARS),
+            };
+            rows.push((Some(published_at_ms), object, None, format!("published {} {payload}", object.id)));
+        }
+        rows.extend(Event::all(tracked).into_iter().map(|event| (event.at_ms, object, object.group.as_deref(), event.text)));
+        if let Some(result) = &object.result {
+            rows.push((tracked.ended_at_ms, object, object.group.as_deref(), format!("result {}", cut(&result.words(), PAYLOAD_CHARS))));
+        }
+    }
+    // The broker's clock may be ahead of this one, and no state holds before its publish.
+    let now_ms = published.iter().map(|(.., at_ms)| *at_ms).fold(time::to_ms(SystemTime::now()), u64::max);
+    rows.sort_by_key(|(at_ms, ..)| at_ms.unwrap_or(now_ms));
+    let ways = [("EVENT", Way::KeepStart(60)), ("POSITION", Way::Out), ("EVENT", Way::KeepStart(36))];
+    let mut table = Table::new(&["TIME", "QUEUE", ">POSITION", "GROUP", "EVENT"]).giving_way(&ways);
+    for (at_ms, object, group, text) in rows {
+        let (at, seq) = (at_ms.map_or_else(|| "now".to_owned(), time::to_the_second), object.seq.map(|seq| seq.to_string()));
+        table.row(vec![at, object.queue.clone(), seq.unwrap_or_else(|| "-".to_owned()), group.unwrap_or("-").to_owned(), text]);
+    }
+    table
+}

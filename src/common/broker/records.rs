@@ -1,0 +1,52 @@
+//! Reads the records of a queue's finished messages page by page, the newest first. On stderr it says how far a search is, and why there
+//! is nothing to read.
+
+use qwerq::Client;
+use qwerq_json::Findings;
+use qwerq_proto::wire;
+
+use crate::failure::Failure;
+use crate::output::note;
+use crate::output::search::SearchReport;
+
+/// Records of one request.
+const PAGE: u32 = 256;
+
+/// The pages of one listing.
+pub struct RecordPages {
+    /// `None`: the last page was read.
+    list: Option<wire::RecordList>,
+    /// How many records are still wanted.
+    left: u64,
+    /// Shows the progress of a search with a filter.
+    pub report: SearchReport,
+}
+
+impl RecordPages {
+    /// At most `count` of the records that `list` selects.
+    pub fn new(list: wire::RecordList, count: u64) -> RecordPages {
+        RecordPages { list: Some(list), left: count, report: SearchReport::new() }
+    }
+
+    /// `None` at the end. A page of a search may be empty.
+    pub async fn next_page(&mut self, client: &Client) -> Result<Option<Vec<wire::Tracked>>, Failure> {
+        let Some(list) = self.list.as_mut().filter(|_| self.left > 0) else { return Ok(None) };
+        list.max = u32::try_from(self.left).map_or(PAGE, |left| left.min(PAGE));
+        let page = client.list_records(list).await.map_err(|error| super::failure(error, Some(&list.queue)))?;
+        if page.info.is_none() {
+            note(format!("queue {} keeps no records of finished messages; {}", list.queue, Findings::advice(&list.queue)));
+        }
+        if let Some(step) = &page.searched {
+            self.report.step(step);
+        }
+        self.left = self.left.saturating_sub(page.records.len() as u64);
+        list.before = page.next;
+        self.list.take_if(|list| list.before.is_none());
+        Ok(Some(page.records))
+    }
+
+    /// Whether the count has ended the listing before the oldest record.
+    pub fn has_more(&self) -> bool {
+        self.list.is_some()
+    }
+}
