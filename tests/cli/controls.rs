@@ -159,3 +159,28 @@ fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group
     let letters = json_lines(&broker, &words("dlq list orders --json"));
     assert_eq!(letters.iter().map(|letter| letter.to_string().contains("\"crm\"")).collect::<Vec<_>>(), [true]);
 }
+
+#[test]
+fn a_burst_of_a_queue_a_group_or_a_lane_comes_at_once_and_is_stored() {
+    let mut broker = Broker::start(&[]);
+    for line in [
+        "queue create slow --rate 1/m --burst 2",
+        "group create usual -q slow",
+        "group create own -q slow --burst 4",
+        "group create lanes -q slow --rate none --lane-rate 1/m",
+        "lane update a -q slow -g lanes --burst 3",
+    ] {
+        done(&broker, &words(line));
+    }
+    let mut raw = Raw::hello(broker.address);
+    let items = vec![wire::PublishItem { lane: "a".to_owned(), ..wire::PublishItem::default() }; 9];
+    raw.publish(&wire::Publish { queue: "slow".to_owned(), items, ..wire::Publish::default() });
+    for (group, count) in [("usual", 3), ("own", 5), ("lanes", 4)] {
+        let fetch = wire::Fetch { queue: "slow".to_owned(), group: group.to_owned(), max: 9, ..wire::Fetch::default() };
+        assert_eq!(raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.len(), count, "{group}");
+    }
+    broker.kill();
+    broker.restart();
+    assert_eq!(json_lines(&broker, &words("group info own -q slow --json"))[0]["options"]["burst"], 4);
+    assert_eq!(json_lines(&broker, &words("lane list slow -g lanes --json"))[0]["options"]["burst"], 3);
+}

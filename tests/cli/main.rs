@@ -36,6 +36,8 @@ mod moving;
 mod operator;
 // Commands that go on for long, when their broker goes away.
 mod outages;
+// A purge of one lane, or by a filter.
+mod purges;
 // Who reads what `consume` prints.
 mod readers;
 // `--where` finds messages and dead letters.

@@ -205,3 +205,30 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
     done(&broker, &["queue", "create", "a"]);
     assert_eq!(listed(&[]), all[210..]);
 }
+
+#[test]
+fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_time() {
+    let mut broker = Broker::start(&[]);
+    let next = |broker: &Broker, name: &str| {
+        done(broker, &["schedule", "create", name, "-q", "jobs", "--cron", "0 9 29 2 *", "--jitter", "10m"]);
+        let request = wire::ScheduleName { queue: "jobs".to_owned(), name: name.to_owned() };
+        Raw::hello(broker.address).ask::<wire::ScheduleInfo>(Opcode::ScheduleInfo, &request, Opcode::ScheduleInfoResponse).next[0].at_ms
+    };
+    let delays = |broker: &Broker| ["report-1", "report-2", "report-3"].map(|name| next(broker, name) % 3_600_000);
+    let first = delays(&broker);
+    assert!(first.iter().all(|delay| *delay < 600_000), "{first:?}");
+    assert!(first[0].abs_diff(first[1]) > 1_000 && first[1].abs_diff(first[2]) > 1_000, "{first:?}");
+    broker.kill();
+    broker.restart();
+    assert_eq!(delays(&broker), first);
+
+    contains_all(&fails(&broker, 1, &tick("create", &["--cron", "0,5 9 * * *", "--jitter", "6m"])), &["at most 5m"]);
+    done(&broker, &tick("create", &["--every", "1s", "--jitter", "1s", "--missed", "all"]));
+    let delay = qwerq_core::schedule::Jitter::new(1_000, "jobs", "tick").delay_ms;
+    until("two times have come", || stored(&broker).len() >= 2);
+    let messages = stored(&broker);
+    assert_eq!(scheduled_for(&messages[1]), scheduled_for(&messages[0]) + 1_000);
+    assert!(delay > 100 && messages.iter().all(|message| message.published_at_ms >= scheduled_for(message) + delay), "{delay}");
+    done(&broker, &tick("update", &["--jitter", "0s"]));
+    assert_eq!(info(&broker)["jitter_ms"], 0);
+}

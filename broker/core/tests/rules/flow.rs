@@ -137,6 +137,21 @@ fn a_rate_waits_one_interval_after_a_start_and_goes_on_after_a_seek() {
 }
 
 #[test]
+fn a_burst_comes_at_once_but_not_after_a_start() {
+    let options = || QueueOptions { burst: 2, ..rate(1, 1_000) };
+    check_with(options(), "publish a b c d; lease 30s; roomy 1; mark; +1001ms", "a; b; c; mark; d");
+    check_with(options(), "publish a b; crash; lease 30s; roomy 1; +1010ms; mark; +1ms; mark", "mark; a; mark");
+}
+
+#[test]
+fn a_fetch_gets_what_the_rate_has_left_unused_but_no_more_than_a_span_allows() {
+    let steps = "publish a b c d e f g h i; receive 30s 9; mark; +800ms; receive 30s 9; mark; +300ms; receive 30s 9; mark; +300ms; receive 30s 9";
+    let options = QueueOptions { receipt_key: Some([1; 16]), ..rate(4, 1_000) };
+    check_with(options.clone(), steps, "a; mark; b; c; d; mark; e; mark");
+    check_with(options, "publish a b c; receive 30s 1; +800ms; receive 30s 1; receive 30s 1; mark", "a; b; mark");
+}
+
+#[test]
 fn a_pause_stops_deliveries_until_it_ends_and_survives_a_crash() {
     check("stop q; publish a; lease 30s; mark; resume q", "mark; a");
     check("stop g 5s; publish a; crash; lease 30s; +4999ms; mark; +1ms", "mark; a");

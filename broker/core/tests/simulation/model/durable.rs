@@ -86,7 +86,7 @@ impl Model {
             Body::Schedule { .. } => unreachable!("schedules have a simulation of their own"),
             Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => unreachable!("`rules/filters.rs` simulates filters"),
             Body::Finished(_) => unreachable!("`records.rs` simulates it"),
-            Body::DelayedKeysForgotten { .. } => unreachable!("`tests/delivery/purges.rs` has the purge that writes it"),
+            Body::DelayedKeysForgotten { .. } => unreachable!("`tests/cli/purges.rs` has the purge that writes it"),
             Body::Leased(_) | Body::TtlExtended { .. } => unreachable!("`receipts/` simulates what front ends do"),
             Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),
             Body::SchemaFile { .. }
