@@ -247,7 +247,7 @@ impl Dispatch {
         self.unreserve(key);
         let floor = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)).map_or(0, Group::ack_floor);
         let live = self.groups.get_mut(&key).expect("looked up above");
-        self.steps.retire_keys(live);
+        self.steps.retire(live);
         live.restart(floor);
         live.sought_after = (self.leases.ids.epoch, self.leases.newest());
         self.sweeps.again(key.queue);
@@ -264,7 +264,7 @@ impl Dispatch {
 
     fn drop_group(&mut self, key: GroupKey) {
         let Some(mut live) = self.groups.remove(&key) else { return };
-        self.steps.retire_keys(&mut live);
+        self.steps.retire(&mut live);
         self.listed.remove(&key);
         self.followers.remove(&key);
         self.steps.forget(key, &live);

@@ -244,9 +244,8 @@ impl GroupDispatch {
         void
     }
 
-    /// Resets the group to `floor`. Consumers and rate meters stay.
+    /// Resets the group to `floor`, once its lanes are retired. Consumers and rate meters stay.
     pub(crate) fn restart(&mut self, floor: Seq) {
-        self.lanes.restart();
         let GroupDispatch { is_new, last_consumer, settled, .. } = *self;
         let GroupDispatch { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, .. } = std::mem::take(self);
         *self = GroupDispatch { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, ..GroupDispatch::new(floor) };

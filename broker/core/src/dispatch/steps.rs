@@ -9,6 +9,7 @@ use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::select::budget::{Interrupted, StepBudget};
 use crate::dispatch::select::keys::Keys;
+use crate::dispatch::select::lanes::Lane;
 use crate::dispatch::select::limits::NEVER;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SubscriptionKey};
@@ -16,6 +17,9 @@ use crate::state::State;
 
 /// The messages and lanes that all groups examine in one step without delivering them. That takes a few milliseconds.
 const LOOKS_PER_STEP: u64 = 16_384;
+
+/// The retired lanes that one step frees.
+const LANES_FREED_PER_STEP: usize = 16_384;
 
 /// The budget is divided into at most this many shares, however many groups sort.
 const SHARES_MAX: u64 = 64;
@@ -33,6 +37,8 @@ pub(crate) struct StepScheduler {
     releasing: BTreeSet<GroupKey>,
     /// Large key tables that a seek or the deletion of a group has left. Each tick frees a part.
     retired: Vec<Keys>,
+    /// The same for many lanes.
+    retired_lanes: Vec<Vec<Lane>>,
     /// How many the last step interrupted.
     resumed: usize,
     /// When a rate or a pause may let a group continue.
@@ -47,6 +53,7 @@ impl Default for StepScheduler {
             interrupted: BTreeSet::new(),
             releasing: BTreeSet::new(),
             retired: Vec::new(),
+            retired_lanes: Vec::new(),
             resumed: 0,
             wakes: BTreeSet::new(),
         }
@@ -55,7 +62,7 @@ impl Default for StepScheduler {
 
 impl StepScheduler {
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        if self.interrupted.is_empty() && self.releasing.is_empty() && self.retired.is_empty() {
+        if self.interrupted.is_empty() && self.releasing.is_empty() && self.retired.is_empty() && self.retired_lanes.is_empty() {
             self.wakes.first().map(|(at, _)| *at)
         } else {
             Some(0)
@@ -91,8 +98,9 @@ impl StepScheduler {
         }
     }
 
-    /// Takes away the keys of a group that restarts or is deleted. The next ticks free them if they are many.
-    pub(crate) fn retire_keys(&mut self, live: &mut GroupDispatch) {
+    /// Takes away the keys and lanes of a group that restarts or is deleted. The next ticks free them if they are many.
+    pub(crate) fn retire(&mut self, live: &mut GroupDispatch) {
+        self.retired_lanes.extend(Some(live.lanes.restart()).filter(|lanes| lanes.len() > LANES_FREED_PER_STEP));
         let mut keys = std::mem::take(&mut live.keys);
         if keys.free(LOOKS_PER_STEP) {
             self.retired.push(keys);
@@ -139,6 +147,10 @@ impl Dispatch {
     /// Releases as many stale keys as one step allows, and frees retired ones.
     pub(crate) fn release_stale_keys(&mut self, state: &State, now: Millis) {
         self.steps.retired.pop_if(|keys| !keys.free(LOOKS_PER_STEP));
+        self.steps.retired_lanes.pop_if(|lanes| {
+            lanes.truncate(lanes.len().saturating_sub(LANES_FREED_PER_STEP));
+            lanes.is_empty()
+        });
         let mut budget = self.steps.looks;
         while budget > 0
             && let Some(key) = self.steps.releasing.pop_first()

@@ -24,6 +24,7 @@ stored_kinds! {
         Purged = 16, since FIRST;
         Sought = 17, since FIRST;
         SettledThrough = 18, since FIRST;
+        DelayedKeysForgotten = 27, since V0_1_1;
         SchemaRetired = 30, since FIRST;
         SchemaDeleted = 31, since FIRST;
         SchemaRefreshed = 32, since FIRST;
@@ -36,7 +37,6 @@ stored_kinds! {
         Rerouted = 44, since V0_1_1;
         Leased = 45, since V0_1_1;
         TtlExtended = 46, since V0_1_1;
-        DelayedKeysForgotten = 78, since V0_1_1;
         Finished = 47, since V0_1_1;
     }
 }

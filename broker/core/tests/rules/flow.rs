@@ -145,7 +145,8 @@ fn a_burst_comes_at_once_but_not_after_a_start() {
 
 #[test]
 fn a_fetch_gets_what_the_rate_has_left_unused_but_no_more_than_a_span_allows() {
-    let steps = "publish a b c d e f g h i; receive 30s 9; mark; +800ms; receive 30s 9; mark; +300ms; receive 30s 9; mark; +300ms; receive 30s 9";
+    let steps =
+        "publish a b c d e f g h i; receive 30s 9; mark; +800ms; receive 30s 9; mark; +300ms; receive 30s 9; mark; +300ms; receive 30s 9";
     let options = QueueOptions { receipt_key: Some([1; 16]), ..rate(4, 1_000) };
     check_with(options.clone(), steps, "a; mark; b; c; d; mark; e; mark");
     check_with(options, "publish a b c; receive 30s 1; +800ms; receive 30s 1; receive 30s 1; mark", "a; b; mark");

@@ -47,8 +47,6 @@ pub(crate) struct Pull {
     pub(crate) takes_batches: bool,
     /// A message did not fit any more.
     pub(crate) full: bool,
-    /// How many messages it can take after the next one.
-    pub(crate) room: u32,
 }
 
 #[derive(Debug)]
@@ -109,8 +107,12 @@ impl Subscription {
     }
 
     pub(crate) fn pull(subscribe: &Subscribe, holder: Holder, takes_batches: bool) -> Subscription {
-        let room = subscribe.bounds.messages.saturating_sub(1);
-        Subscription { pull: Some(Pull { holder, takes_batches, full: false, room }), ..Subscription::new(subscribe) }
+        Subscription { pull: Some(Pull { holder, takes_batches, full: false }), ..Subscription::new(subscribe) }
+    }
+
+    /// How many messages a pull can take after its next one. 0 for another subscription.
+    pub(crate) fn room_in_batch(&self) -> u32 {
+        self.pull.map_or(0, |_| self.bounds.messages.saturating_sub(self.in_flight + 1))
     }
 
     pub(crate) fn has_credit(&self) -> bool {

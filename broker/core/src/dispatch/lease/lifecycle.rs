@@ -23,8 +23,7 @@ impl Leases {
         picked: &Picked,
     ) -> Delivery {
         let (Picked { seq, bytes, attempt, at, lane, .. }, now) = (*picked, context.now);
-        live.take(context, picked, subscription.pull.map_or(0, |pull| pull.room));
-        subscription.pull.iter_mut().for_each(|pull| pull.room = pull.room.saturating_sub(1));
+        live.take(context, picked, subscription.room_in_batch());
         let counter = self.next_number();
         let lease_id = self.ids.id(counter);
         let lease = Lease {

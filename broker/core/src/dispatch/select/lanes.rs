@@ -414,14 +414,23 @@ impl Lanes {
         }
     }
 
-    /// Forgets all messages and turns. What the rates have counted stays.
-    pub(crate) fn restart(&mut self) {
+    /// Forgets all messages and turns. What the rates have counted stays: such a lane has a timer. Returns the former lanes, because
+    /// freeing many takes long.
+    pub(crate) fn restart(&mut self) -> Vec<Lane> {
         self.end_waits_for_disk();
-        for lane in &mut self.all {
-            *lane = Lane { name: lane.name, meter: std::mem::take(&mut lane.meter), timer: lane.timer, ..Lane::default() };
+        let (mut former, timers) = (std::mem::take(&mut self.all), std::mem::take(&mut self.timers));
+        (self.slots, self.free) = Default::default();
+        for slot in std::iter::once(Slot::UNNAMED).chain(timers.into_iter().map(|(_, slot)| slot).filter(|slot| *slot != Slot::UNNAMED)) {
+            let (Lane { name, meter, timer, .. }, slot) = (std::mem::take(&mut former[slot.index()]), Slot::at(self.all.len()));
+            self.all.push(Lane { name, meter, timer, ..Lane::default() });
+            self.timers.extend(timer.map(|time| (time, slot)));
+            if slot != Slot::UNNAMED {
+                self.slots.insert(name, slot);
+            }
         }
         (self.turns, self.turns_by_deliveries, self.waiting) = (Turns::default(), None, 0);
         self.review_all();
+        former
     }
 
     /// `leases` has the lane of each lease, and `pins` counts the other messages that keep lanes alive.

@@ -67,7 +67,7 @@ impl Model {
         }
         assert_eq!(lease_ms, subscription.visibility_timeout_ms, "a lease lasts as long as the subscription asked for");
         let held = self.leases.iter().filter(|lease| lease.serial == subscription.serial).count();
-        let room = subscription.pull.map_or(0, |_| subscription.bounds.messages - 1 - u32::try_from(held).unwrap());
+        let room = subscription.pull.map_or(0, |_| subscription.bounds.messages.saturating_sub(u32::try_from(held).unwrap() + 1));
         self.leases.push(Lease {
             id: lease_id,
             group: key,
