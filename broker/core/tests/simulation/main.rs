@@ -3,7 +3,7 @@
 //! A seed decides everything. `cargo xtask simulate --seed N` (`QWERQ_SIM_SEED`) replays one with its steps printed, `--seeds N`
 //! (`QWERQ_SIM_SEEDS`) sets how many are tried, from `QWERQ_SIM_FIRST_SEED` on.
 //! The rules are in `model/`; `world/` holds the shell's part: batches, the journal,
-//! checkpoints and crashes. `schedules.rs`, `delay_keys.rs` and `receipts/` are small simulations of their own. docs/testing.md says what
+//! checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs` and `receipts/` are small simulations of their own. docs/testing.md says what
 //! is tried.
 
 mod delay_keys;
@@ -12,6 +12,7 @@ mod model;
 #[path = "../support/random.rs"]
 mod random;
 mod receipts;
+mod records;
 #[path = "../support/rows.rs"]
 mod rows;
 mod schedules;
