@@ -33,6 +33,8 @@ mod large_messages;
 mod members;
 // Nodes that do not reach each other.
 mod partitions;
+// Records of finished messages through a failover and a snapshot.
+mod records;
 // A majority that is lost for good.
 mod recovery;
 // Schedules when the leader changes.

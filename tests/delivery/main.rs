@@ -37,6 +37,8 @@ mod new_queues;
 mod readers;
 // Messages that wait in a busy consumer while another is idle.
 mod recalls;
+// Records of finished messages: what they say, and when they go.
+mod records;
 // Schedules: their times, their messages, and what they wait for.
 mod schedules;
 // Leases of messages that take long to arrive.

@@ -11,6 +11,7 @@ use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
+use crate::support::records::{endings, keeping};
 
 const MIB: u64 = 1 << 20;
 
@@ -102,6 +103,26 @@ fn a_reject_without_room_is_not_confirmed_and_its_consumer_goes_on() {
     disk.empty();
     let mut operator = Raw::hello(broker.address);
     until("the dead letter is written", || operator.letters("orders").len() == 1);
+}
+
+#[test]
+fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let broker = disk.broker();
+    let mut raw = Raw::hello(broker.address);
+    raw.create("orders", keeping());
+    assert!((0..3).all(|number| publish(&mut raw, "orders", item(number, 100))));
+    let messages = fetch(&mut raw, "orders", "g");
+    assert_eq!(settle(&mut raw, Opcode::Ack, &messages[0]), None);
+    fill(&disk, 0);
+    until("the broker sees the full disk", || broker.metric("qwerq_storage_full") > 0.0);
+    assert_eq!(settle(&mut raw, Opcode::Ack, &messages[1]), None);
+    disk.empty();
+    until("the broker sees the room", || broker.metric("qwerq_storage_full") < 0.5);
+    assert_eq!(settle(&mut raw, Opcode::Ack, &messages[2]), None);
+    assert_eq!(endings(&mut raw, "orders"), ["0 g acknowledged", "2 g acknowledged"]);
+    let info = raw.info("orders");
+    assert_eq!((info.depth, info.records.map(|records| records.missed)), (0, Some(1)));
 }
 
 #[test]

@@ -30,6 +30,8 @@ mod kill;
 mod large;
 // Power cuts under the same load, on a file system of its own.
 mod power;
+// Records of finished messages in stored data, and format 9.
+mod records;
 // What a repair keeps: sound messages, and the need for a token.
 mod repair;
 // Schedules after kills, in a backup, and after a repair.

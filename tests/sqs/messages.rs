@@ -3,6 +3,8 @@
 use serde_json::{Map, Value, json};
 
 use crate::client::{Sqs, bodies, outcome, result, start, text};
+use crate::support::raw::Raw;
+use crate::support::records::{keeping, message, records};
 
 const MIB: usize = 1 << 20;
 
@@ -118,6 +120,19 @@ fn an_entry_of_a_batch_fails_alone() {
     assert_eq!(queue.counts(), [1, 1, 0]);
     assert_eq!(outcome(&queue.ok("DeleteMessageBatch", json!({"Entries": entries}))), "b c a:ReceiptHandleIsInvalid");
     assert_eq!(queue.counts(), [0, 0, 0]);
+}
+
+#[test]
+fn a_delete_leaves_one_record_however_often_it_is_sent() {
+    let (broker, sqs) = start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    raw.create("orders", keeping());
+    let queue = sqs.create("orders", json!({}));
+    queue.send("order 4711");
+    let received = queue.one();
+    (0..2).for_each(|_| queue.delete(&received));
+    let [record] = &records(&mut raw, "orders")[..] else { panic!("one message has ended") };
+    assert_eq!((&*record.outcome, record.attempt, &message(record).payload[..]), ("acknowledged", 1, &b"order 4711"[..]));
 }
 
 #[test]

@@ -32,6 +32,7 @@ pub(crate) mod project;
 pub(crate) mod protection;
 pub(crate) mod python;
 pub(crate) mod raw;
+pub(crate) mod records;
 pub(crate) mod regions;
 pub(crate) mod report;
 pub(crate) mod repository;

@@ -163,8 +163,33 @@ mod tests {
     const ORDERS: QueueId = QueueId(0);
 
     fn publish(state: &mut State, count: usize) {
+        publish_to(state, ORDERS, count);
+    }
+
+    fn publish_to(state: &mut State, queue: QueueId, count: usize) {
         let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None };
-        state.apply(Entry { now: 5, body: Body::Publish(Publish { queue: ORDERS, items: vec![item; count] }) });
+        state.apply(Entry { now: 5, body: Body::Publish(Publish { queue, items: vec![item; count] }) });
+    }
+
+    #[test]
+    fn whichever_row_is_lost_the_records_stay_with_their_queue() {
+        let mut whole = State::default();
+        whole.apply(Entry { now: 5, body: whole.create_queue("orders", QueueOptions { keep_finished_ms: 9, ..QueueOptions::default() }) });
+        publish_to(&mut whole, ORDERS.records(), 3);
+        let put = |row| if let RowChange::Put { key, value } = row { Some((key, value)) } else { None };
+        let mut rows: Vec<_> = whole.take_changes().rows.into_iter().filter_map(put).filter(|(key, _)| key[0] == b'Q').collect();
+        rows.sort();
+        let [queue, stream, records] = &rows[..] else { panic!("{rows:?}") };
+        for left in [&[queue][..], &[stream], &[]] {
+            let mut state = State::default();
+            left.iter().for_each(|(key, value)| state.load(key, value).unwrap());
+            state.adopt_queue(5, ORDERS.records());
+            state.load(&records.0, &records.1).unwrap();
+            state.mend();
+            let stream = state.records(state.queue(ORDERS).unwrap()).unwrap();
+            assert_eq!((state.queue_count(), stream.messages().count(), stream.next_seq()), (1, 3, 3), "{left:?}");
+            assert!(matches!(state.create_queue("next", QueueOptions::default()), Body::QueueCreated { queue: QueueId(1), .. }));
+        }
     }
 
     #[test]

@@ -245,6 +245,36 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
 }
 
 #[tokio::test]
+async fn acks_with_records_overlap_also_while_old_records_go() {
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = start(data.path()).await;
+    let options = wire::QueueOptions { keep_finished_ms: Some(1 << 40), keep_finished_bytes: Some(1), ..wire::QueueOptions::default() };
+    let update = wire::QueueUpdate { name: "orders".to_owned(), options: Some(options), ..wire::QueueUpdate::default() };
+    stepped.send(Command::operation(CLIENT, Operation::QueueUpdate(update)));
+    (1..=4).for_each(|number| stepped.publish(number, "orders", item("x")));
+    while stepped.turn() {}
+    stepped.shard.await_all().expect("no fault");
+    stepped.turn();
+    let delivered = deliveries(&heard(&stepped).await);
+    let mut syncs = Syncs::of(&mut stepped.shard);
+    let acknowledge = |stepped: &mut Stepped, at: usize| {
+        stepped.send(ack(vec![delivered[at].lease_id.clone()]));
+        stepped.turn();
+    };
+    let records = |shard: &Shard| shard.state.queue_named("orders").and_then(|queue| shard.records_info(queue)).map(|info| info.count);
+    (0..3).for_each(|at| acknowledge(&mut stepped, at));
+    assert!(stepped.is_silent());
+    assert_eq!((stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)), (3, Some(0)));
+    (0..2).for_each(|_| syncs.run(0));
+    // Two records exceed the limit, so this batch also removes one.
+    acknowledge(&mut stepped, 3);
+    assert_eq!((stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)), (2, Some(2)));
+    (0..2).for_each(|_| syncs.run(0));
+    stepped.turn();
+    assert_eq!(records(&stepped.shard), Some(3));
+}
+
+#[tokio::test]
 async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;

@@ -1,0 +1,126 @@
+//! Records outlive everything that stored data goes through, and damage costs at most the record that it hits.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use qwerq_proto::{Opcode, wire};
+
+use crate::compaction::compact;
+use crate::damage::{doctor, findings, places, spoil};
+use crate::support::broker::{Broker, binary};
+use crate::support::child::Finish;
+use crate::support::cli::done;
+use crate::support::patience::until;
+use crate::support::raw::Raw;
+use crate::support::records::{endings, finish, keeping, message, records};
+use crate::support::regions::fetch;
+
+/// A broker whose queue `q` has the records of two acks and a dead letter.
+fn with_records() -> (Broker, Raw) {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    raw.create("q", keeping());
+    for (payload, opcode) in [("the first order", Opcode::Ack), ("the second order", Opcode::Reject), ("the third order", Opcode::Ack)] {
+        finish(&mut raw, "q", payload.as_bytes(), opcode);
+    }
+    (broker, raw)
+}
+
+/// A backup also forces a checkpoint.
+fn back_up(broker: &Broker, file: &Path) {
+    done(broker, &["backup", "--to", file.to_str().expect("a plain name")]);
+}
+
+fn restarted(broker: &mut Broker) -> Raw {
+    broker.restart();
+    Raw::hello(broker.address)
+}
+
+fn damage(folder: &Path, text: &str) {
+    let found = places(folder, text.as_bytes());
+    assert!(!found.is_empty(), "no file has `{text}`");
+    found.into_iter().for_each(|(file, at)| spoil(&file, at as u64, 0xff));
+}
+
+#[test]
+fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they_are_kept() {
+    let ((mut broker, mut raw), home) = (with_records(), tempfile::tempdir().expect("a temporary directory"));
+    let before = records(&mut raw, "q");
+    broker.kill();
+    assert_eq!((records(&mut restarted(&mut broker), "q"), before.len()), (before.clone(), 3));
+
+    let (backup, data) = (home.path().join("backup"), home.path().join("data"));
+    back_up(&broker, &backup);
+    let restored = Command::new(binary()).args(["restore", "--from"]).arg(&backup).arg("--data-dir").arg(&data).finish();
+    assert!(restored.status.success(), "{restored:?}");
+    let restored = Broker::start_by(Vec::new(), data);
+    assert_eq!(records(&mut Raw::hello(restored.address), "q"), before);
+
+    // Three are in the store now, and one is in the journal.
+    finish(&mut Raw::hello(broker.address), "q", b"the fourth order", Opcode::Ack);
+    broker.kill();
+    assert!(findings(&doctor(broker.data(), &[], 0)).is_empty());
+    assert_eq!(compact(broker.data())["format"], 9);
+    let mut raw = restarted(&mut broker);
+    let after = records(&mut raw, "q");
+    assert_eq!((&after[..3], &message(&after[3]).payload[..]), (&before[..], &b"the fourth order"[..]));
+
+    let off = wire::QueueOptions { keep_finished_ms: Some(0), ..wire::QueueOptions::default() };
+    let update = wire::QueueUpdate { name: "q".to_owned(), options: Some(off), ..wire::QueueUpdate::default() };
+    let _: wire::QueueInfo = raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
+    broker.kill();
+    assert_eq!(compact(broker.data())["format"], 1);
+    assert_eq!(places(&broker.data().join("store"), b"the first order"), []);
+    assert_eq!(restarted(&mut broker).letters("q").len(), 1);
+}
+
+#[test]
+fn a_damaged_record_is_left_out_by_a_repair_and_by_a_running_broker_and_makes_no_dead_letter() {
+    let (mut broker, _) = with_records();
+    broker.kill();
+    compact(broker.data());
+    damage(&broker.data().join("store"), "the first order");
+    let report = doctor(broker.data(), &["--repair"], 0);
+    assert!(matches!(findings(&report), [only] if only["lost"] == "the record of a finished message"), "{report}");
+    assert_eq!(endings(&mut restarted(&mut broker), "q"), ["1 g dead-lettered", "2 g acknowledged"]);
+
+    broker.kill();
+    compact(broker.data());
+    damage(&broker.data().join("store"), "the third order");
+    let mut raw = restarted(&mut broker);
+    assert_eq!(endings(&mut raw, "q"), ["1 g dead-lettered"]);
+    until("it is removed", || raw.info("q").records.is_some_and(|records| records.count == 1));
+    assert_eq!(raw.letters("q").len(), 1);
+}
+
+#[test]
+fn a_repair_keeps_the_records_behind_a_gap_in_the_journal_and_those_of_a_lost_store() {
+    let (mut broker, mut raw) = with_records();
+    done(&broker, &["queue", "create", "a-name-that-is-damaged"]);
+    finish(&mut raw, "q", b"the fourth order", Opcode::Ack);
+    finish(&mut raw, "q", b"the fifth order", Opcode::Reject);
+    let before = records(&mut raw, "q");
+    broker.kill();
+    damage(&broker.data().join("journal"), "a-name-that-is-damaged");
+    fs::remove_file(broker.data().join("store/data.mdb")).expect("it was there");
+    doctor(broker.data(), &["--repair"], 0);
+    let mut raw = restarted(&mut broker);
+    assert_eq!((records(&mut raw, "q"), raw.letters("q").len()), (before, 2));
+}
+
+#[test]
+fn a_message_that_is_damaged_after_its_delivery_is_acknowledged_without_a_record() {
+    let (mut broker, mut raw) = with_records();
+    raw.publish_payloads("q", &[b"the fourth order", b"the fifth order"]);
+    broker.kill();
+    compact(broker.data());
+    let mut raw = restarted(&mut broker);
+    let delivered = fetch(&mut raw, "q", "g");
+    damage(&broker.data().join("store"), "the fourth order");
+    delivered.iter().for_each(|delivered| drop(raw.ack(delivered)));
+    assert_eq!(endings(&mut raw, "q")[3..], ["4 g acknowledged"]);
+    let info = raw.info("q");
+    assert_eq!((info.depth, info.records.map(|records| records.missed), raw.letters("q").len()), (0, Some(1), 1));
+    assert!((broker.metric("qwerq_records_missed_total") - 1.0).abs() < 0.1);
+}
