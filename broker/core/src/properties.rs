@@ -67,8 +67,8 @@ impl Properties {
     /// The properties of this message's record. Nobody gets a record, so only its stored form keeps key, lane and priority.
     #[must_use]
     pub fn of_record(self) -> Properties {
-        let Properties { key: _, expires_at: _, lane: _, priority: _ } = self;
-        Properties::PLAIN
+        let Properties { key: _, expires_at: _, lane: _, priority: _, find } = self;
+        Properties { find, ..Properties::PLAIN }
     }
 
     /// Whether it has a lane or a priority.
