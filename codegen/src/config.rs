@@ -83,7 +83,7 @@ pub struct OutputConfig {
     pub subset: BTreeMap<String, Vec<String>>,
     /// Go, Python and TypeScript: where the client's runtime is.
     pub runtime: Option<Runtime>,
-    /// Go: what is part of the output beside the runtime.
+    /// What the output has beside the clients.
     #[serde(default)]
     pub with: Vec<Addition>,
 }
@@ -92,8 +92,10 @@ pub struct OutputConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Addition {
-    /// Hooks for OpenTelemetry.
+    /// Go: hooks for OpenTelemetry.
     Otel,
+    /// Checks of value rules before a message leaves the program.
+    Validate,
 }
 
 /// A language as `lang` names it.

@@ -62,6 +62,8 @@ pub(crate) struct QueueContract {
     pub(crate) result_type: Option<String>,
     /// The fields that its consumers read; `None`: all.
     pub(crate) reads: Option<Vec<String>>,
+    /// Whether its messages have value rules that the generated code checks.
+    pub(crate) checks_rules: bool,
     /// The rpc that it is, if it is one of a service.
     pub(crate) rpc: Option<Rpc>,
 }
@@ -89,6 +91,7 @@ impl Model {
                 reply_type: source.reply_type.clone(),
                 result_type: source.result_type.clone(),
                 reads: None,
+                checks_rules: false,
                 rpc: Rpc::of(source),
             })
             .collect();

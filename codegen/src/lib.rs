@@ -17,6 +17,7 @@ pub mod lock;
 mod lower;
 pub mod members;
 mod naming;
+mod outbox;
 pub mod output;
 mod raw_files;
 mod saved_text;
@@ -84,10 +85,26 @@ pub fn generate_with_groups(
     subset: &BTreeMap<String, Vec<String>>,
     groups: &Groups,
 ) -> Result<Output, Diagnostics> {
+    generate_with_rules(request, known, subset, groups, false)
+}
+
+/// The same. With `validates`, the code checks the value rules of its messages: by protovalidate, or in Rust by `qwerq::ValueRules`.
+///
+/// # Errors
+/// As [`generate`].
+pub fn generate_with_rules(
+    request: &Request,
+    known: &KnownMembers,
+    subset: &BTreeMap<String, Vec<String>>,
+    groups: &Groups,
+    validates: bool,
+) -> Result<Output, Diagnostics> {
     let mut diagnostics = Diagnostics::default();
     let Some(mut schema) = ir::Model::resolve(request, &mut diagnostics) else { return Err(diagnostics) };
     for contract in &mut schema.contracts {
         contract.reads = subset.get(&contract.queue).cloned();
+        contract.checks_rules =
+            validates && request.contracts.iter().any(|source| source.queue == contract.queue && source.has_value_rules());
     }
     let reserved = match &request.language {
         Language::Go(_) => lower::go::RESERVED,
@@ -117,11 +134,18 @@ pub fn generate_with_groups(
 }
 
 /// The oldest runtime that generated code works with. A release whose code needs something new of its runtime names itself here.
-const RUNTIME_SINCE: &str = "0.1.0";
+const RUNTIME_SINCE: &str = "0.1.1";
+
+/// The oldest runtime whose macros read the lock. It does not follow the code's: `gen --locked` refuses a lock that would change.
+const LOCK_RUNTIME_SINCE: &str = "0.1.0";
 
 /// The versions of the runtime that generated code works with, for its header.
 fn runtime_range() -> String {
-    let version = RUNTIME_SINCE;
+    range_since(RUNTIME_SINCE)
+}
+
+/// A version and the later ones of its line.
+fn range_since(version: &str) -> String {
     let mut parts = version.split('.').map(|part| part.parse::<u64>().unwrap_or_default());
     match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
         (0, minor) => format!(">={version}, <0.{}", minor + 1),

@@ -262,7 +262,7 @@ impl Lock {
             "# {}: the contracts that the generated code was made from.\n# Commit it together with {DESCRIPTORS}; do not edit it.\n\
              format = {FORMAT}\nruntime = {}\n\n[descriptors]\nfile = {}\nsha256 = {}\n",
             crate::output::MARK,
-            quoted(&crate::runtime_range()),
+            quoted(&crate::range_since(crate::LOCK_RUNTIME_SINCE)),
             quoted(DESCRIPTORS),
             quoted(sha256),
         );

@@ -234,6 +234,8 @@ pub struct ClientsFile {
     pub groups: Vec<RpcGroup>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
+    /// The outboxes, and the checks of value rules.
+    pub outbox: crate::outbox::OutboxView,
 }
 
 /// A service: what calls its rpcs, and what serves them all.
@@ -297,7 +299,7 @@ pub const RUNTIME_MODULE: &str = "github.com/jonas/qwer-q/sdk-templates/go/runti
 
 /// The generation of the runtime's interface that generated code needs. A change of templates that needs more of the runtime raises it here and in
 /// `generation.go`.
-pub const GENERATION: u32 = 1;
+pub const GENERATION: u32 = 2;
 
 /// The hooks for OpenTelemetry: name and text. They import the runtime as [`RUNTIME_MODULE`].
 pub const OTEL: &[(&str, &str)] =
@@ -334,6 +336,8 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("log.go", include_str!("../go/runtime/log.go")),
     ("log_hooks.go", include_str!("../go/runtime/log_hooks.go")),
     ("opcode.go", include_str!("../go/runtime/opcode.go")),
+    ("outbox.go", include_str!("../go/runtime/outbox.go")),
+    ("outbox_row.go", include_str!("../go/runtime/outbox_row.go")),
     ("publish.go", include_str!("../go/runtime/publish.go")),
     ("publish_batch.go", include_str!("../go/runtime/publish_batch.go")),
     ("publish_options.go", include_str!("../go/runtime/publish_options.go")),
@@ -358,6 +362,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("text.go", include_str!("../go/runtime/text.go")),
     ("tls.go", include_str!("../go/runtime/tls.go")),
     ("typed_handler.go", include_str!("../go/runtime/typed_handler.go")),
+    ("value_rules.go", include_str!("../go/runtime/value_rules.go")),
     ("verdict.go", include_str!("../go/runtime/verdict.go")),
     ("wire.go", include_str!("../go/runtime/wire.go")),
     ("worker.go", include_str!("../go/runtime/worker.go")),

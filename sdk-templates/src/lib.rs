@@ -5,6 +5,7 @@
 
 pub mod go;
 pub mod groups;
+pub mod outbox;
 pub mod python;
 pub mod rust;
 pub mod typescript;

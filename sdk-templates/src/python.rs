@@ -122,6 +122,12 @@ pub struct ClientsFile {
     pub groups: Vec<GroupView>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
+    /// The outboxes, and the checks of value rules.
+    pub outbox: crate::outbox::OutboxView,
+    /// What the outbox is called.
+    pub outbox_name: String,
+    /// The class of its members.
+    pub outbox_class: &'static str,
 }
 
 /// `sync.py`: the clients that block.
@@ -132,6 +138,12 @@ pub struct SyncFile {
     pub runtime_import: &'static str,
     /// The names of the contracts.
     pub constants: String,
+    /// The outboxes, and the checks of value rules.
+    pub outbox: crate::outbox::OutboxView,
+    /// What the outbox is called.
+    pub outbox_name: String,
+    /// The class of its members.
+    pub outbox_class: &'static str,
     /// In the order of the queues' names.
     pub queues: Vec<QueueView>,
 }

@@ -51,6 +51,8 @@ pub struct ClientsFile {
     pub groups: Vec<RpcGroup>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
+    /// The queues that have an outbox.
+    pub outbox: Vec<crate::outbox::OutboxMethod>,
 }
 
 impl ClientsFile {
@@ -82,6 +84,8 @@ pub struct QueueMember {
     pub message: Vec<String>,
     /// The contract's version; 0 is not known.
     pub version: u32,
+    /// Whether its messages must implement `ValueRules`.
+    pub checks_rules: bool,
     /// The fingerprint's bytes in rows; no rows where it is not known.
     pub fingerprint: Vec<String>,
     /// The reply's full protobuf name; empty where the queue answers no call.

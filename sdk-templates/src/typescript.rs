@@ -142,6 +142,8 @@ pub struct QueuesFile {
     pub groups: Vec<GroupView>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
+    /// The outboxes, and the checks of value rules.
+    pub outbox: crate::outbox::OutboxView,
 }
 
 /// One queue's client.
@@ -264,11 +266,13 @@ const RUNTIME: &[(&str, &str)] = &[
     ("opcode.ts", include_str!("../typescript/runtime/src/opcode.ts")),
     ("otel.ts", include_str!("../typescript/runtime/src/otel.ts")),
     ("outbox.ts", include_str!("../typescript/runtime/src/outbox.ts")),
+    ("outbox_row.ts", include_str!("../typescript/runtime/src/outbox_row.ts")),
     ("publish.ts", include_str!("../typescript/runtime/src/publish.ts")),
     ("publish_batch.ts", include_str!("../typescript/runtime/src/publish_batch.ts")),
     ("publish_window.ts", include_str!("../typescript/runtime/src/publish_window.ts")),
     ("publisher.ts", include_str!("../typescript/runtime/src/publisher.ts")),
     ("queue.ts", include_str!("../typescript/runtime/src/queue.ts")),
+    ("queue_outbox.ts", include_str!("../typescript/runtime/src/queue_outbox.ts")),
     ("reader.ts", include_str!("../typescript/runtime/src/reader.ts")),
     ("reads.ts", include_str!("../typescript/runtime/src/reads.ts")),
     ("request.ts", include_str!("../typescript/runtime/src/request.ts")),
@@ -285,9 +289,11 @@ const RUNTIME: &[(&str, &str)] = &[
     ("successors.ts", include_str!("../typescript/runtime/src/successors.ts")),
     ("tcp.ts", include_str!("../typescript/runtime/src/tcp.ts")),
     ("testing.ts", include_str!("../typescript/runtime/src/testing.ts")),
+    ("transaction.ts", include_str!("../typescript/runtime/src/transaction.ts")),
     ("transport.ts", include_str!("../typescript/runtime/src/transport.ts")),
     ("turns.ts", include_str!("../typescript/runtime/src/turns.ts")),
     ("unanswered.ts", include_str!("../typescript/runtime/src/unanswered.ts")),
+    ("value_rules.ts", include_str!("../typescript/runtime/src/value_rules.ts")),
     ("verdicts.ts", include_str!("../typescript/runtime/src/verdicts.ts")),
     ("websocket.ts", include_str!("../typescript/runtime/src/websocket.ts")),
     ("wire_broker_pb.ts", include_str!("../typescript/runtime/src/wire_broker_pb.ts")),

@@ -92,7 +92,7 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
     let copied = Command::new("cp").arg("-r").arg(&runtime).arg(&later).finish();
     assert!(copied.status.success());
     let text = fs::read_to_string(later.join("generation.go")).expect("copied");
-    let changed = text.replace("GeneratedMin = 1\n\tGeneratedMax = 1", "GeneratedMin = 2\n\tGeneratedMax = 2");
+    let changed = text.replace("GeneratedMin = 1\n\tGeneratedMax = 2", "GeneratedMin = 3\n\tGeneratedMax = 3");
     assert_ne!(text, changed);
     fs::write(later.join("generation.go"), changed).expect("written");
     project.pack(&later, "v0.2.0");

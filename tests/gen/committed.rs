@@ -79,3 +79,12 @@ fn the_code_of_the_conversation_is_current() {
     let checked = broker.run(&[&arguments[..], &["--check"]].concat());
     assert!(checked.status.success(), "{}; {NEXT}", stderr(&checked));
 }
+
+#[test]
+fn the_code_of_the_outboxs_test_is_current() {
+    let arguments =
+        ["gen", "--lang", "rust", "--from", "tests/data/outbox/proto", "--out", "tests/clients/outbox/queues", "--with", "validate"];
+    let check = (!bless()).then_some("--check");
+    let done = Command::new(binary()).args(arguments).args(check).current_dir(env!("CARGO_MANIFEST_DIR")).finish();
+    assert!(done.status.success(), "{}; {NEXT}", stderr(&done));
+}

@@ -12,6 +12,8 @@ mod groups;
 mod refusals;
 // Members keep their names, and files their line ends.
 mod names;
+// `outbox` and `with = ["validate"]`.
+mod outbox;
 // qwerq.toml, qwerq.lock, `--check`, `--watch`.
 mod project;
 // Where the contracts come from that `schema register` takes.

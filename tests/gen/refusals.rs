@@ -117,9 +117,8 @@ fn code_and_lock_say_which_runtime_they_work_with() {
     project.ok(NOBODY, &[]);
     let version = env!("CARGO_PKG_VERSION");
     // The oldest runtime that fits the code, which need not be that of this version.
-    let range = ">=0.1.0, <0.2";
-    contains_all(&project.read("qwerq.lock"), &[&format!("runtime = \"{range}")]);
-    contains_all(&project.read("src/queues/mod.rs"), &[range]);
+    contains_all(&project.read("qwerq.lock"), &["runtime = \">=0.1.0, <0.2"]);
+    contains_all(&project.read("src/queues/mod.rs"), &[">=0.1.1, <0.2"]);
     // The other two bring their runtime along; what they need besides is stated.
     for out in &OUTPUTS[1..] {
         assert!(project.path(out).join("qwerq").is_dir());

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::step::Step;
 use crate::test::Form;
-use crate::{asyncapi, browser, corpus, go, kubernetes, openapi, pyright, python, python_client, sqs_sdks, typescript};
+use crate::{asyncapi, browser, corpus, drivers, go, kubernetes, openapi, pyright, python, python_client, sqs_sdks, typescript};
 
 /// What tests need beside cargo.
 pub(crate) struct Need {
@@ -29,6 +29,7 @@ const ASYNCAPI: Need = Need { name: "AsyncAPI packages", form: Form::Full, insta
 const OPENAPI: Need = Need { name: "OpenAPI packages", form: Form::Full, install: openapi::install };
 const KUBERNETES: Need = Need { name: "helm and the types of Kubernetes", form: Form::Full, install: kubernetes::install };
 const SQS_SDKS: Need = Need { name: "SDKs for SQS", form: Form::Full, install: sqs_sdks::install };
+const DRIVERS: Need = Need { name: "drivers of PostgreSQL", form: Form::Full, install: drivers::install };
 const TWINE: Need = Need { name: "twine", form: Form::Full, install: python::install_twine };
 
 /// One area.
@@ -85,7 +86,7 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "clients",
         crates: &["qwerq", "qwerq-macros", "qwerq-suite"],
-        needs: &[PYTHON, WEB_SERVERS, TYPESCRIPT],
+        needs: &[PYTHON, WEB_SERVERS, TYPESCRIPT, DRIVERS],
         others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests],
         ..NOTHING
     },

@@ -14,6 +14,7 @@ mod check;
 mod conformance;
 mod corpus;
 mod crashes;
+mod drivers;
 mod faults;
 mod fuzz;
 mod go;

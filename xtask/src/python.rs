@@ -2,7 +2,7 @@
 //!
 //! They go into one virtual environment, `target/python`. A set is installed again when its versions change. Generated Python also runs with
 //! other versions of protobuf, each in an environment of its own below `target/python-protobuf`.
-//! protovalidate has `target/python-protovalidate`, and twine `target/python-twine`.
+//! protovalidate has `target/python-protovalidate`, the drivers of PostgreSQL `target/python-drivers`, and twine `target/python-twine`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -44,6 +44,18 @@ const PROTOBUFS: &[&str] = &["6.30.0", "7.37.1"];
 
 /// Buf's own validator, and the parser whose messages it judges.
 const PROTOVALIDATE: &[&str] = &["protobuf==7.36.2", "protobuf-py==0.7.0", "protovalidate==2.1.0"];
+
+/// The drivers of PostgreSQL with which the outbox is tested. They are installed beside `PROTOVALIDATE`.
+const DRIVERS: &[&str] = &[
+    "asyncpg==0.32.0",
+    "django==5.2.20",
+    "greenlet==3.5.6",
+    "psycopg-binary==3.3.11",
+    "psycopg-pool==3.3.4",
+    "psycopg2-binary==2.9.13",
+    "psycopg==3.3.11",
+    "sqlalchemy==2.1.10",
+];
 
 /// What a test pins beside itself.
 const REQUIREMENTS: &str = "tests/http/openapi/requirements.txt";
@@ -94,6 +106,15 @@ pub(crate) fn install_protovalidate() -> Result<()> {
     install_for_clients()?;
     if folder().join("bin/pip").exists() {
         install_alone(Path::new("python-protovalidate"), PROTOVALIDATE)?;
+    }
+    Ok(())
+}
+
+/// The same for the tests of the outbox.
+pub(crate) fn install_drivers() -> Result<()> {
+    install_for_clients()?;
+    if folder().join("bin/pip").exists() {
+        install_alone(Path::new("python-drivers"), &[PROTOVALIDATE, DRIVERS].concat())?;
     }
     Ok(())
 }

@@ -39,7 +39,11 @@ pub fn json_schema() -> String {
                 "description": "Go, Python and TypeScript: for each queue, the fields that its consumers read.",
             },
             "runtime": word(&["copy", "package"], "Go, Python and TypeScript: where the client's runtime is."),
-            "with": { "type": "array", "items": { "enum": ["otel"] }, "description": "Go: what to add to the runtime." },
+            "with": {
+                "type": "array",
+                "items": { "enum": ["otel", "validate"] },
+                "description": "What to add. validate: checks of value rules. otel, for Go: hooks for OpenTelemetry.",
+            },
         },
     });
     let schema = json!({

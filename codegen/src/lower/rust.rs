@@ -52,6 +52,10 @@ pub(crate) fn lower(schema: &Model, clients: &ClientModel<'_>, diagnostics: &mut
             root.client_modules = format!("{}, {}", root.client_modules, tree.export(GROUPS_MODULE, diagnostics));
         }
         let view = clients::view(clients, &names);
+        if !view.outbox.is_empty() {
+            // It is a function, so a package may have the same name.
+            root.client_modules.push_str(", outbox");
+        }
         tree.files.push(OutputFile { path: PathBuf::from(format!("{}.rs", root.clients)), text: view.text() });
     }
     tree.render(&schema.contracts, &root)

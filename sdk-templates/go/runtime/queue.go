@@ -275,7 +275,12 @@ func (s *Service[Req, Rep]) untyped(
 	return untyped, append(options[:len(options):len(options)], withContract([]byte(s.to.contract)))
 }
 
-func encode(message proto.Message) ([]byte, error) { return proto.Marshal(message) }
+func encode(message proto.Message) ([]byte, error) {
+	if err := checkRules(message); err != nil {
+		return nil, err
+	}
+	return proto.Marshal(message)
+}
 
 func decode[M proto.Message](payload []byte) (M, error) {
 	var none M

@@ -15,7 +15,7 @@ use super::contracts::Input;
 use super::one_program;
 use super::plan::{Plan, lock_failure};
 use super::target::Target;
-use super::{failure, warn};
+use super::{failure, unchecked_outbox, warn};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -37,7 +37,7 @@ impl Emission {
             let groups: Groups = contracts.groups.all().into_iter().filter(|(queue, _)| target.wants(queue)).collect();
             let request = request(target, contracts, &groups)?;
             let known = known_members(plan, target, &contracts.before)?;
-            let generated = qwerq_codegen::generate_with_groups(&request, &known, &target.subset, &groups);
+            let generated = qwerq_codegen::generate_with_rules(&request, &known, &target.subset, &groups, target.validates);
             let mut generated = generated.map_err(|found| failure(&found))?;
             lock.remember(&plan.name_of(target), &generated.members);
             if request.contracts.is_empty() && request.types.is_none() {
@@ -51,6 +51,7 @@ impl Emission {
             // Several outputs have the same to say of one schema.
             generated.warnings.0.retain(|warning| said.insert(warning.to_string()));
             warn(&generated.warnings);
+            warn(&unchecked_outbox::warnings(target, &request.contracts, &generated.members));
             outputs.push((target.out.clone(), generated));
         }
         warn(&one_program::clashes(&outputs));

@@ -13,6 +13,7 @@ mod push;
 pub(crate) mod repository;
 mod suffix;
 mod target;
+mod unchecked_outbox;
 mod unnamed;
 mod verify;
 mod watch;
@@ -94,7 +95,7 @@ struct RunArgs {
     /// Go, Python, TypeScript: where the client's runtime is: copy: in the output; package: in a package that the program depends on
     #[arg(long, value_enum, value_name = "WHERE", requires = "lang")]
     runtime: Option<RuntimeName>,
-    /// Go: what to add to the runtime: otel for hooks with OpenTelemetry traces and metrics
+    /// What to add: validate checks value rules before a publish; otel gives Go hooks with OpenTelemetry traces and metrics
     #[arg(long, value_enum, value_name = "ADDITION", requires = "lang")]
     with: Vec<AdditionName>,
     #[command(flatten)]

@@ -55,6 +55,7 @@ impl From<RuntimeName> for Runtime {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum AdditionName {
     Otel,
+    Validate,
 }
 
 /// A folder of code in one language.
@@ -66,6 +67,8 @@ pub(super) struct Target {
     pub(super) queues: Vec<String>,
     /// By queue the fields that its consumers read.
     pub(super) subset: BTreeMap<String, Vec<String>>,
+    /// Whether the code checks value rules.
+    pub(super) validates: bool,
 }
 
 impl Target {
@@ -89,7 +92,8 @@ impl Target {
                 runtime: runtime.unwrap_or_default(),
             }),
         };
-        Ok(Target { language, out: out.to_owned(), queues: Vec::new(), subset: BTreeMap::new() })
+        let validates = args.with.contains(&AdditionName::Validate);
+        Ok(Target { language, out: out.to_owned(), queues: Vec::new(), subset: BTreeMap::new(), validates })
     }
 
     /// What one `[[output]]` asks for.
@@ -132,7 +136,8 @@ impl Target {
                 runtime: output.runtime.unwrap_or_default(),
             }),
         };
-        Ok(Target { language, out, queues: output.queues.clone(), subset: output.subset.clone() })
+        let validates = output.with.contains(&Addition::Validate);
+        Ok(Target { language, out, queues: output.queues.clone(), subset: output.subset.clone(), validates })
     }
 
     /// Whether the queue gets a client.
@@ -162,10 +167,12 @@ fn check_runtime(out: &Path, lang: LanguageName, runtime: Option<Runtime>, otel:
         LanguageName::Rust if runtime.is_some() => {
             refuse("`runtime` is for Go, Python and TypeScript", "leave it out: in Rust the runtime is the crate `qwerq`")
         }
-        LanguageName::Python | LanguageName::Rust | LanguageName::TypeScript if otel => refuse("`with` is for Go", "leave it out"),
+        LanguageName::Python | LanguageName::Rust | LanguageName::TypeScript if otel => {
+            refuse("`otel` in `with` is for Go", "leave it out")
+        }
         LanguageName::Go if otel && runtime.unwrap_or_default() == Runtime::Package => refuse(
-            "`with` adds to a runtime that is part of the output, and here it is a package",
-            "leave `with` out, and import the package for OpenTelemetry that is beside the runtime's",
+            "`otel` in `with` adds to a runtime that is part of the output, and here it is a package",
+            "leave it out, and import the package for OpenTelemetry that is beside the runtime's",
         ),
         _ => Ok(()),
     }

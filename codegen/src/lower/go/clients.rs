@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
 
 use qwerq_sdk_templates::go::{ClientsFile, ContractVariable, GENERATION, RpcGroup, RpcMember};
+use qwerq_sdk_templates::outbox::OutboxQueue;
 
 use super::{
     align::{Row, align, sections},
@@ -22,6 +23,9 @@ use crate::{
     naming,
     output::MARK,
 };
+
+/// What the checks of value rules import: the path and the name.
+const VALIDATION: [(&str, &str); 2] = [("buf.build/go/protovalidate", "protovalidate"), ("google.golang.org/protobuf/proto", "proto")];
 
 /// The name of the package that the output folder is: the end of its import path, not a version.
 pub(super) fn package_name(module: &str) -> String {
@@ -138,7 +142,19 @@ fn view_with(
     }
     values.push((Row::Cells(vec!["client:".to_owned(), "client,".to_owned()]), Some("client".len())));
     let groups = groups(model, &types);
+    let written = model.members.iter().zip(&types).map(|(Member { contract, words }, (message, _))| OutboxQueue {
+        name: member_name(words),
+        queue: contract.queue.clone(),
+        message: message.clone(),
+        contract: contract_variable(words),
+    });
+    let outbox = crate::outbox::view(model, written);
+    if !outbox.checked.is_empty() {
+        let import = |(path, name): (&str, &str)| Import { path: path.to_owned(), alias: name.to_owned(), name: name.to_owned() };
+        aliases.packages.extend(VALIDATION.map(import));
+    }
     ClientsFile {
+        outbox,
         mark: MARK,
         contracts: summary(contracts),
         has_runtime: options.runtime == Runtime::Copy,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use heck::ToUpperCamelCase;
+use qwerq_sdk_templates::outbox::OutboxQueue;
 use qwerq_sdk_templates::python::{ClientsFile, GroupView, QueueView, RpcView, SyncFile};
 
 use super::{files::Files, names::identifier, types::Types};
@@ -39,10 +40,49 @@ pub(super) fn views(
         // With `as`, type checkers let programs import it from the output.
         Runtime::Package => "import qwerq as qwerq",
     };
-    let sync = SyncFile { runtime_import, constants, queues: queues.clone() };
+    let written = |queue: &QueueView| OutboxQueue {
+        name: queue.name.clone(),
+        queue: queue.queue.clone(),
+        message: String::new(),
+        contract: queue.constant.clone(),
+    };
+    let (outbox, outbox_name) = (crate::outbox::view(model, queues.iter().map(written)), outbox_name(files));
+    let sync = SyncFile {
+        runtime_import,
+        constants,
+        outbox: outbox.clone(),
+        outbox_name: outbox_name.clone(),
+        outbox_class: "SyncQueueOutbox",
+        queues: queues.clone(),
+    };
     let imports = clients.modules.into_values().collect();
     let declared = crate::groups::view(&model.groups, |words| identifier(&words.to_upper_camel_case()), constant);
-    (ClientsFile { contracts: summary(contracts), runtime: interface(), runtime_import, imports, queues, groups, declared }, sync)
+    let (contracts, outbox_class) = (summary(contracts), "QueueOutbox");
+    (
+        ClientsFile {
+            contracts,
+            runtime: interface(),
+            runtime_import,
+            imports,
+            queues,
+            groups,
+            declared,
+            outbox,
+            outbox_name,
+            outbox_class,
+        },
+        sync,
+    )
+}
+
+/// `outbox`, or `outbox_` if a folder of messages has that name: programs reach the folder by the same attribute of the package.
+fn outbox_name(files: &Files) -> String {
+    let folders: Vec<String> = files.all.iter().filter_map(|file| file.module.folders().next()).collect();
+    let mut name = "outbox".to_owned();
+    while folders.contains(&name) {
+        name.push('_');
+    }
+    name
 }
 
 /// The least version of the runtime that the text works with: `0.1`.

@@ -1,5 +1,6 @@
 //! The clients: one typed member per queue, and one contract type each, laid out as the template's view.
 
+use qwerq_sdk_templates::outbox::OutboxMethod;
 use qwerq_sdk_templates::rust::{ClientsFile, QueueMember, RpcGroup, RpcMember};
 
 use super::{ident, layout, messages, rename::Names};
@@ -45,6 +46,7 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
             message_type_constant: assignment("const MESSAGE_TYPE: &'static str", &format!("{:?}", contract.message_type)),
             message: assignment("type Message", &path(&contract.message_type, "super::super::")),
             version: contract.version,
+            checks_rules: contract.checks_rules,
             fingerprint: contract.known_fingerprint().map(fingerprint_rows).unwrap_or_default(),
             reply_type: contract.reply_type.clone().unwrap_or_default(),
             reply_type_constant: contract
@@ -58,7 +60,13 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
     });
     let members = members.collect();
     let declared = crate::groups::view(&model.groups, ident::snake, |words| ident::sanitize(&words.to_uppercase()));
-    ClientsFile { members, groups, declared }
+    let outbox = model.members.iter().filter(|member| member.has_outbox()).map(outbox_method).collect();
+    ClientsFile { members, groups, declared, outbox }
+}
+
+fn outbox_method(Member { contract, words }: &Member<'_>) -> OutboxMethod {
+    let contract_type = format!("contracts::{}", ident::camel(words));
+    OutboxMethod { queue: contract.queue.clone(), signature: signature(&ident::snake(words), "::qwerq::QueueOutbox", &[contract_type]) }
 }
 
 /// The rpcs of each service, with the types as `path` writes them.

@@ -1,6 +1,7 @@
 //! The clients: one typed member for each queue, and a shorter way to those that are the rpcs of one service.
 
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
+use qwerq_sdk_templates::outbox::OutboxQueue;
 use qwerq_sdk_templates::typescript::{GroupView, QueueView, QueuesFile, RpcView};
 
 use super::{
@@ -46,6 +47,7 @@ pub(super) fn view(
     }
     let property = |words: &str| identifier(&words.to_lower_camel_case());
     runtime_names(contracts, runtime(options.runtime), &mut imports);
+    outbox_names(clients, runtime(options.runtime), &mut imports);
     let members = |imports: &mut Imports| -> Vec<QueueView> {
         let one = |member: &Member<'_>| queue(member.contract, &identifier(&member.words.to_lower_camel_case()), linked, model, imports);
         clients.members.iter().map(one).collect()
@@ -53,14 +55,22 @@ pub(super) fn view(
     // Names first, texts second: see `imports`.
     members(&mut imports);
     imports.settle();
+    let queues = members(&mut imports);
+    let written = |queue: &QueueView| OutboxQueue {
+        name: queue.name.clone(),
+        queue: queue.queue.clone(),
+        message: queue.schema.clone(),
+        contract: queue.fingerprint.clone(),
+    };
     QueuesFile {
+        outbox: crate::outbox::view(clients, queues.iter().map(written)),
         contracts: summary(contracts),
         runtime: match options.runtime {
             Runtime::Copy => format!("the folder qwerq, {}", crate::runtime_range()),
             Runtime::Package => format!("the package qwerq {}", crate::runtime_range()),
         },
         since: crate::RUNTIME_SINCE,
-        queues: members(&mut imports),
+        queues,
         imports: imports.statements(),
         groups,
         declared: crate::groups::view(&clients.groups, property, property),
@@ -103,6 +113,19 @@ fn runtime_names(contracts: &[QueueContract], runtime: &str, imports: &mut Impor
         } else {
             imports.r#type(&symbol)
         };
+    }
+}
+
+/// What the outbox and the checks of value rules name. These get no alias either.
+fn outbox_names(clients: &ClientModel<'_>, runtime: &str, imports: &mut Imports) {
+    if clients.members.iter().any(Member::has_outbox) {
+        imports.declare("outbox");
+        imports.value(&Symbol::new("makeOutbox", runtime));
+        imports.r#type(&Symbol::new("QueueOutbox", runtime));
+    }
+    if clients.members.iter().any(|member| member.contract.checks_rules) {
+        imports.value(&Symbol::new("checkValueRules", runtime));
+        imports.value(&Symbol::new("createValidator", "@bufbuild/protovalidate"));
     }
 }
 

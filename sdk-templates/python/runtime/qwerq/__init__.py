@@ -32,6 +32,7 @@ from .failure import Reject, Retry, Snooze
 from .handling import Handling
 from .hooks import Attempt, Hooks, Publishing
 from .message_id import MessageId
+from .outbox import QueueOutbox, SyncQueueOutbox
 from .publish import Published, PublishOptions
 from .publish_batch import Receipt
 from .queue import Queue
@@ -40,6 +41,7 @@ from .responder import Request, Responder
 from .service import Service
 from .subscription import ConsumeOptions, Offset, Subscription
 from .sync import SyncAdmin, SyncClient, SyncQueue, SyncQueues, SyncService
+from .value_rules import check_value_rules
 from .version import VERSION as __version__
 from .version import require_runtime
 from .worker import CallHandler, CallHandlers, Worker, call_handler
@@ -76,6 +78,7 @@ __all__ = [
     "Publishing",
     "Queue",
     "QueueInfo",
+    "QueueOutbox",
     "Queues",
     "QwerqError",
     "Receipt",
@@ -93,6 +96,7 @@ __all__ = [
     "SyncAdmin",
     "SyncClient",
     "SyncQueue",
+    "SyncQueueOutbox",
     "SyncQueues",
     "SyncService",
     "UnavailableError",
@@ -100,6 +104,7 @@ __all__ = [
     "Worker",
     "__version__",
     "call_handler",
+    "check_value_rules",
     "connect",
     "require_runtime",
 ]

@@ -10,6 +10,7 @@ from typing import Any, Generic, Protocol, TypeVar, cast
 
 from .errors import invalid
 from .reads import cut, parts_of
+from .value_rules import check_message
 
 __all__ = ["CallContract", "Contract", "MessageType", "decoder", "encode_message", "type_name"]
 
@@ -64,12 +65,13 @@ def type_name(message: type[Any]) -> str:
 
 
 def encode_message(kind: type[Any], message: MessageType) -> bytes:
-    """The payload of a message. What cannot be written is refused before anything is sent."""
+    """The payload of a message. What cannot be written, or breaks a value rule that is checked, is refused before anything is sent."""
     if not isinstance(message, kind):
         given = type(message).__name__
         if type_name(type(message)) == type_name(kind):
             given = f"the one of {type(message).__module__}; import it from {kind.__module__}"
         raise TypeError(f"this queue carries {type_name(kind)}, not {given}")
+    check_message(message)
     try:
         payload: bytes = message.SerializeToString()
         return payload

@@ -2,6 +2,8 @@
 //!
 //! `qwer-q gen` and `#[qwerq::queue]` implement these traits; read on in `queue` and `service` for what they give.
 
+use crate::value_rules::RuleCheck;
+
 /// A queue's contract.
 pub trait Contract: 'static {
     /// The queue's name.
@@ -18,6 +20,9 @@ pub trait Contract: 'static {
     const READS: Option<&'static [&'static str]> = None;
     /// The Rust type of the message.
     type Message: prost::Message + Default + 'static;
+
+    /// What finds the value rules that a message breaks. Code that is generated with `validate` names [`ValueRules`](crate::ValueRules).
+    const VALUE_RULES: Option<RuleCheck<Self::Message>> = None;
 }
 
 /// The contract of a queue that can be called.

@@ -144,7 +144,7 @@ impl Publisher {
                 check_length("idempotency key of a part", &own, KEY_BYTES_MAX)?;
                 part.options.idempotency_key = Some(own);
             }
-            self.client().check(part)?;
+            self.check(part)?;
         }
         let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
         message.options = message.options.delay(deadline).delay_key(&key).parts(count, group.as_deref());

@@ -20,6 +20,7 @@ use crate::message::{Message, PublishOptions, Published};
 use crate::outcome::Outcome;
 use crate::publish_all::{self, BatchError};
 use crate::publish_batch::{Batch, Place, PublishQueue};
+use crate::value_rules::PayloadCheck;
 use crate::wire_time::YEAR;
 
 /// Publishes to one queue. Cheap to clone; all clones share the client's window and connection.
@@ -30,6 +31,7 @@ use crate::wire_time::YEAR;
 pub struct Publisher {
     client: Client,
     publish_queue: Arc<PublishQueue>,
+    value_rules: Option<PayloadCheck>,
 }
 
 /// Messages that are handed over under one lock at most.
@@ -40,7 +42,21 @@ const CHUNK_BYTES_MAX: u32 = 256 * 1024;
 
 impl Publisher {
     pub(crate) fn new(client: Client, publish_queue: Arc<PublishQueue>) -> Publisher {
-        Publisher { client, publish_queue }
+        Publisher { client, publish_queue, value_rules: None }
+    }
+
+    pub(crate) fn with_value_rules(self, value_rules: Option<PayloadCheck>) -> Publisher {
+        Publisher { value_rules, ..self }
+    }
+
+    /// Refuses what the client refuses, and what breaks a value rule that is checked.
+    pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
+        self.client.check(message)?;
+        self.check_rules(message)
+    }
+
+    fn check_rules(&self, message: &Message) -> Result<(), Error> {
+        self.value_rules.map_or(Ok(()), |check| check(&message.payload))
     }
 
     /// The queue's name.
@@ -90,7 +106,7 @@ impl Publisher {
         let window = self.client.window();
         let cost = window.cost(message.payload.len());
         let end = self.client.hooks().publish(self.queue(), &mut message);
-        let room = match self.client.check(&message) {
+        let room = match self.check(&message) {
             Ok(()) => window.take(1, cost).await,
             Err(error) => Err(error),
         };
@@ -105,7 +121,7 @@ impl Publisher {
     /// # Errors
     /// See [`Publisher::submit`].
     pub fn try_submit(&self, mut message: Message) -> Result<Result<Receipt, Message>, Error> {
-        self.client.check(&message)?;
+        self.check(&message)?;
         let cost = self.client.window().cost(message.payload.len());
         if !self.client.window().try_take(1, cost)? {
             return Ok(Err(message));
@@ -128,7 +144,7 @@ impl Publisher {
         let chunk_bytes = window.bytes_max().min(CHUNK_BYTES_MAX);
         let mut messages = messages.into_iter().peekable();
         while let Some(next) = messages.peek() {
-            if let Err(error) = self.client.check(next) {
+            if let Err(error) = self.check(next) {
                 messages.next();
                 receipt.fail(error);
                 continue;
@@ -138,7 +154,8 @@ impl Publisher {
             let mut cost_total = 0;
             while let Some(mut message) = messages.next_if(|next| {
                 let room = cost_total + window.cost(next.payload.len()) <= chunk_bytes || chunk.is_empty();
-                room && chunk.len() < chunk_messages && self.client.check(next).is_ok()
+                // The first one has just been checked.
+                room && chunk.len() < chunk_messages && (chunk.is_empty() || self.check(next).is_ok())
             }) {
                 let cost = window.cost(message.payload.len());
                 cost_total += cost;
@@ -231,7 +248,7 @@ impl Publisher {
         self.client.shared().yield_without_runtime().await;
         let (mut ends, mut wrong) = (Vec::new(), None);
         let messages = messages.into_iter().map(|mut message| {
-            wrong = wrong.take().or_else(|| message.options.flow()?.check().err());
+            wrong = wrong.take().or_else(|| message.options.flow()?.check().err()).or_else(|| self.check_rules(&message).err());
             ends.push(self.client.hooks().publish(self.queue(), &mut message));
             message
         });

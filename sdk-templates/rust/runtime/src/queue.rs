@@ -14,6 +14,7 @@ use crate::message::{Message, PublishOptions, Published};
 use crate::publish_all::{BatchError, Outgoing};
 use crate::publisher::{Publisher, Receipt};
 use crate::subscription::{ConsumeOptions, Subscription};
+use crate::value_rules::payload_check;
 
 /// A handle to a queue whose messages are of type `M`. Cheap to clone.
 pub struct Queue<M> {
@@ -25,7 +26,7 @@ pub struct Queue<M> {
 impl<M: prost::Message + Default> Queue<M> {
     pub(crate) fn new<C: Contract<Message = M>>(client: &Client) -> Queue<M> {
         let contract = ContractInfo::of::<C>();
-        let publisher = client.publisher_under(contract.queue, contract.known_fingerprint());
+        let publisher = client.publisher_under(contract.queue, contract.known_fingerprint()).with_value_rules(payload_check::<C>());
         Queue { publisher, contract, message: PhantomData }
     }
 

@@ -12,6 +12,7 @@ use crate::error::{DecodeError, Error};
 use crate::message::Message;
 use crate::serving::{Method, take_calls};
 use crate::status::Status;
+use crate::value_rules::{PayloadCheck, payload_check};
 use qwerq_proto::ErrorCode;
 
 /// A handle to a queue that is called with `Req` and replies with `Rep`. Cheap to clone.
@@ -19,6 +20,7 @@ pub struct Service<Req, Rep> {
     client: Client,
     contract: ContractInfo,
     reply_type: &'static str,
+    value_rules: Option<PayloadCheck>,
     types: PhantomData<fn(Req) -> Rep>,
 }
 
@@ -28,14 +30,14 @@ where
     Rep: prost::Message + Default,
 {
     pub(crate) fn new<C: CallContract<Message = Req, Reply = Rep>>(client: &Client) -> Service<Req, Rep> {
-        Service::of(client, ContractInfo::of::<C>(), C::REPLY_TYPE)
+        Service { value_rules: payload_check::<C>(), ..Service::of(client, ContractInfo::of::<C>(), C::REPLY_TYPE) }
     }
 
     /// A handle by values instead of a [`CallContract`]; for generated code.
     #[doc(hidden)]
     #[must_use]
     pub fn of(client: &Client, contract: ContractInfo, reply_type: &'static str) -> Service<Req, Rep> {
-        Service { client: client.clone(), contract, reply_type, types: PhantomData }
+        Service { client: client.clone(), contract, reply_type, value_rules: None, types: PhantomData }
     }
 
     /// The contract that this handle was made for.
@@ -58,6 +60,7 @@ where
     /// See [`Service::call`].
     pub async fn call_within(&self, timeout: Duration, request: &Req) -> Result<Rep, Error> {
         let message = Message::new(request.encode_to_vec());
+        self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
         let fingerprint = self.contract.known_fingerprint();
         let replied = self.client.call_under(self.contract.queue, fingerprint, message, timeout).await?;
         Rep::decode(replied.payload).map_err(|source| self.decode_error(self.reply_type, source))
@@ -119,7 +122,13 @@ where
 
 impl<Req, Rep> Clone for Service<Req, Rep> {
     fn clone(&self) -> Service<Req, Rep> {
-        Service { client: self.client.clone(), contract: self.contract, reply_type: self.reply_type, types: PhantomData }
+        Service {
+            client: self.client.clone(),
+            contract: self.contract,
+            reply_type: self.reply_type,
+            value_rules: self.value_rules,
+            types: PhantomData,
+        }
     }
 }
 

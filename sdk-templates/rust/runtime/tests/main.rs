@@ -17,6 +17,7 @@ mod log;
 mod macros;
 #[cfg(feature = "otel")]
 mod otel;
+mod outbox;
 mod page;
 mod parts;
 mod publish;

@@ -37,10 +37,14 @@ export {
 export type { Cancellation, HandlerLimit } from "./handlers.js";
 export { type Attempt, type HookFunctions, Hooks, type Publishing } from "./hooks.js";
 export type { Warner } from "./log.js";
+export type { OutboxOptions } from "./outbox_row.js";
 export type { HeadersInit, Published, PublishOptions } from "./publish.js";
 export type { OutMessage, Receipt } from "./publisher.js";
 export { type BatchItem, type ContractInfo, Queue, makeQueue } from "./queue.js";
+export { type QueueOutbox, makeOutbox } from "./queue_outbox.js";
 export { type CallContext, CallError, Responder, type ServeOptions } from "./responder.js";
 export { type Service, makeService } from "./service.js";
 export { type ConsumeOptions, type Opened, type StartAt, Subscription } from "./subscription.js";
+export type { Transaction as OutboxTransaction } from "./transaction.js";
 export { type Dial, type Transport, type TransportEvents, dial } from "./transport.js";
+export { checkValueRules } from "./value_rules.js";

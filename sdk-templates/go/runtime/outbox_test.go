@@ -1,0 +1,84 @@
+// The outbox with transactions that only listen. Real drivers are in tests/clients/outbox of the repository.
+
+package qwerq
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/wrapperspb"
+)
+
+var notesOutbox = NewOutbox[*wrapperspb.StringValue](&Contract{Queue: "notes", Fingerprint: "ab12"})
+
+// listeningTx keeps the parameter of each statement.
+func listeningTx(heard *[]any) Transaction {
+	return Tx(func(_ context.Context, _ string, arguments ...any) (int, error) {
+		*heard = append(*heard, arguments...)
+		return 0, nil
+	})
+}
+
+func TestARowHasTheQueueTheContractTheIDThePayloadAndTheOptions(t *testing.T) {
+	var heard []any
+	own := MessageID{15: 255}
+	id, err := notesOutbox.Publish(t.Context(), listeningTx(&heard), wrapperspb.String("a"), ID(own), Priority(0), TTL(0), IdempotencyKey("\xff"))
+	const want = `[{"queue":"notes","contract":"ab12","id":"000000000000000000000000000000ff","payload":"CgFh",` +
+		`"options":{"idempotency_key":"ff","priority":0,"ttl_ms":0}}]`
+	if err != nil || id != own || len(heard) != 1 || heard[0] != want {
+		t.Fatal(id, err, heard)
+	}
+}
+
+func TestWhatABrokerOrPostgreSQLWouldRefuseIsRefusedBeforeTheInsert(t *testing.T) {
+	var many []PublishOption
+	for at := range 65 {
+		many = append(many, AddHeader(strconv.Itoa(at), ""))
+	}
+	var heard []any
+	for want, options := range map[string][]PublishOption{
+		"priority is 10":        {Priority(10)},
+		"1026 bytes":            {OrderingKey(strings.Repeat("é", 513))},
+		"key has the character": {IdempotencyKey("a\x00")},
+		"not UTF-8":             {Lane("\xff")},
+		"the broker's":          {AddHeader("qwerq-x", "")},
+		"given twice":           {AddHeader("a", ""), AddHeader("a", "")},
+		"header has the char":   {AddHeader("a", "\x00")},
+		"32769 bytes":           {AddHeader("a", strings.Repeat("x", 32768))},
+		"65 headers":            many,
+		"not negative":          {TTL(-1)},
+		"give one of them":      {Delay(1), DeliverAt(time.Now())},
+		"give a DelayKey":       {MaxDelay(1)},
+		"cannot be delayed":     {UniqueKey("u"), Delay(1)},
+	} {
+		second := Each(func(place int) []PublishOption { return options[:place*len(options)] })
+		_, err := notesOutbox.PublishAll(t.Context(), listeningTx(&heard), []*wrapperspb.StringValue{{}, {}}, second)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", want, err)
+		}
+	}
+	_, err := notesOutbox.Publish(t.Context(), listeningTx(&heard), wrapperspb.String(strings.Repeat("x", 16<<20)))
+	if !errors.Is(err, ErrMessageTooLarge) || len(heard) > 0 {
+		t.Fatal(err, len(heard))
+	}
+}
+
+func TestAPoolIsNoTransaction(t *testing.T) {
+	for _, tx := range []Transaction{Tx(new(sql.DB).ExecContext), {}} {
+		if _, err := notesOutbox.Publish(t.Context(), tx, wrapperspb.String("a")); !errors.Is(err, ErrInvalidArgument) {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestTheDriversErrorCanBeFound(t *testing.T) {
+	tx := Tx(func(context.Context, string, ...any) (int, error) { return 0, sql.ErrTxDone })
+	if _, err := notesOutbox.Publish(t.Context(), tx, wrapperspb.String("a")); !errors.Is(err, sql.ErrTxDone) {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,74 @@
+"""Value rules, checked by protovalidate before a message leaves the program.
+
+Generated code brings the library, so only programs with `with = ["validate"]` load it. `contract` checks each message, and `testing` each payload.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from .errors import RefusedError
+
+if TYPE_CHECKING:
+    from .contract import Contract
+
+__all__ = ["check_message", "check_value_rules", "refusal_of_payload"]
+
+# As many as the broker lists.
+_RULES_LISTED_MAX = 20
+
+# By the class of the messages: protovalidate's `collect_violations`.
+_CHECKS: dict[type[Any], Callable[[Any], Sequence[Any]]] = {}
+
+# By queue. Several outputs may have a class for one queue.
+_KINDS: dict[str, list[type[Any]]] = {}
+
+
+def check_value_rules(contract: Contract[Any], collect_violations: Callable[[Any], Sequence[Any]]) -> None:
+    """For generated code: from now on, messages of the queue's type are refused if they break a value rule."""
+    _CHECKS[contract.message] = collect_violations
+    _KINDS.setdefault(contract.queue, []).append(contract.message)
+
+
+def check_message(message: Any) -> None:
+    """Raises `schema-violation` with the details that a broker gives, if the rules of the message's type are checked and it breaks one."""
+    collect_violations = _CHECKS.get(message.__class__)
+    if collect_violations is None:
+        return
+    name = message.DESCRIPTOR.full_name
+    try:
+        violations = collect_violations(message)
+    except Exception as error:
+        raise RefusedError("schema-violation", f"the value rules of {name} cannot be checked: {error}; correct the rule") from error
+    details = {"violation": "rule", "type": name}
+    said: list[str] = []
+    for number, violation in enumerate(violations[:_RULES_LISTED_MAX], 1):
+        broken, suffix = violation.proto, f".{number}" if number > 1 else ""
+        field = "" if broken.field is None else ".".join(_step(element) for element in broken.field.elements)
+        details.update({f"path{suffix}": field, f"rule{suffix}": broken.rule_id, f"rule_message{suffix}": broken.message})
+        said.append(f"{field}{': ' if field else ''}{broken.message} [{broken.rule_id}]")
+    if said:
+        raise RefusedError("schema-violation", f"the {name} breaks its value rules: {'; '.join(said)}", details=details)
+
+
+def _step(element: Any) -> str:
+    """A field of a path, with its index or key."""
+    subscript = "" if element.subscript is None else f"[{json.dumps(element.subscript.value, ensure_ascii=False)}]"
+    return f"{element.field_name}{subscript}"
+
+
+def refusal_of_payload(queue: str, payload: bytes) -> RefusedError | None:
+    """For a test broker: why the queue refuses the payload, if it has rules and the payload fits none of its types."""
+    refused = None
+    for kind in _KINDS.get(queue, ()):
+        try:
+            check_message(kind.FromString(payload))
+        except RefusedError as error:
+            refused = error
+        except Exception as error:
+            refused = RefusedError("schema-violation", f"the payload is not a {kind.DESCRIPTOR.full_name}: {error}")
+        else:
+            return None
+    return refused

@@ -1,0 +1,72 @@
+"""The outbox with transactions that only listen. Real drivers are in tests/clients/outbox of the repository."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from datetime import datetime
+from typing import Any
+from uuid import UUID
+
+import pytest
+from google.protobuf.wrappers_pb2 import StringValue
+
+import qwerq
+
+NOTES = qwerq.Contract("notes", StringValue, fingerprint="ab12")
+
+
+class Listener:
+    def __init__(self) -> None:
+        self.heard: list[Any] = []
+
+    def execute(self, statement: str, parameter: str) -> None:
+        self.heard.append(json.loads(parameter))
+
+    async def execute_async(self, statement: str, parameter: str) -> None:
+        self.execute(statement, parameter)
+
+
+def test_a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() -> None:
+    listener, note, id = Listener(), StringValue(value="a"), UUID(int=255)
+    assert qwerq.SyncQueueOutbox(NOTES).publish(listener.execute, note, id=id, lane="", priority=0, delay=1.5) == id.bytes
+    assert asyncio.run(qwerq.QueueOutbox(NOTES).publish(listener.execute_async, note, id=id, ttl=None, priority=0, delay=1.5)) == id.bytes
+    row = {"queue": "notes", "contract": "ab12", "id": id.hex, "payload": "CgFh", "options": {"priority": 0, "delay_ms": 1500}}
+    assert listener.heard == [[row], [row]]
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"timeout": 1}, "timeout"),
+        ({"priority": 10}, "priority is 10"),
+        ({"ordering_key": "é" * 513}, "1026 bytes"),
+        ({"ordering_key": 7}, "is a int"),
+        ({"idempotency_key": "a\0"}, r"U\+0000"),
+        ({"lane": "\ud800"}, "not valid Unicode"),
+        ({"headers": {"qwerq-x": ""}}, "the broker's"),
+        ({"headers": {"a": "\0"}}, r"U\+0000"),
+        ({"headers": {"a": "x" * 32_768}}, "32769 bytes"),
+        ({"headers": {f"h{at}": "" for at in range(65)}}, "65 headers"),
+        ({"ttl": -1}, "cannot be -1"),
+        ({"delay": 1, "deliver_at": datetime.now()}, "give one of them"),
+        ({"max_delay": 1}, "delay_key"),
+        ({"unique_key": "u", "delay": 1}, "cannot be delayed"),
+    ],
+)
+def test_what_a_broker_or_postgresql_would_refuse_is_refused_before_the_insert(options: Any, expected: str) -> None:
+    listener = Listener()
+    with pytest.raises((qwerq.RefusedError, TypeError), match=expected):
+        qwerq.SyncQueueOutbox(NOTES).publish_all(listener.execute, [StringValue(), (StringValue(), options)])
+    assert listener.heard == []
+
+
+def test_what_would_insert_nothing_is_refused_with_advice() -> None:
+    listener = Listener()
+    with pytest.raises(TypeError, match="is for asyncio"):
+        qwerq.SyncQueueOutbox(NOTES).publish(listener.execute_async, StringValue())
+    with pytest.raises(TypeError, match="cannot use a NoneType"):
+        qwerq.SyncQueueOutbox(NOTES).publish(None, StringValue())
+    with pytest.raises(qwerq.RefusedError, match="no queue takes more"):
+        qwerq.SyncQueueOutbox(NOTES).publish(listener.execute, StringValue(value="x" * (16 << 20)))
+    assert listener.heard == []

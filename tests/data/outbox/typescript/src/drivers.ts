@@ -1,0 +1,84 @@
+// Publishes to the outbox with each driver. `tests/clients/outbox/mod.rs` says what every such program does.
+
+import assert from "node:assert/strict";
+
+import { drizzle as overPg } from "drizzle-orm/node-postgres";
+import { drizzle as overPostgres } from "drizzle-orm/postgres-js";
+import pg from "pg";
+import postgres from "postgres";
+
+import { type OutboxTransaction, RefusedError, connect, outbox } from "./queues/index.js";
+import { TestBroker } from "./queues/qwerq/testing.js";
+
+const NOTE = "it's \"%s\" $1 :rows \\ é😀\n";
+const WRONG = { id: "wrong", totalCents: 0n, lines: [{ article: "A-1" }, { article: "B-2" }] };
+
+function breaksRules(error: unknown): boolean {
+  assert(error instanceof RefusedError, String(error));
+  assert.deepEqual(error.brokenRules.map(({ field, rule }) => `${field} ${rule}`), ["total_cents int64.gt", "lines[1].article string.article"]);
+  return true;
+}
+
+/** Commits if the work succeeds, and rolls back if it throws. */
+type Transact = (work: (transaction: OutboxTransaction) => Promise<void>) => Promise<unknown>;
+
+async function use(driver: string, transact: Transact, ...commitAlone: unknown[]): Promise<void> {
+  await transact(async (transaction) => {
+    await assert.rejects(outbox.orders.publish(transaction, WRONG), breaksRules);
+    const options = { headers: { note: NOTE }, orderingKey: driver, lane: "eu", priority: 7, ttlMs: 3_600_000 };
+    console.log("committed", driver, await outbox.orders.publish(transaction, { id: driver, totalCents: 1n }, options));
+  });
+  const rolledBack = transact(async (transaction) => {
+    await outbox.orders.publish(transaction, { id: "rolled back", totalCents: 1n });
+    throw new Error("roll back");
+  });
+  await assert.rejects(rolledBack, /roll back/);
+  for (const other of commitAlone) {
+    await assert.rejects(outbox.orders.publish(other as OutboxTransaction, { id: "alone", totalCents: 1n }), /would commit the message by itself/);
+  }
+}
+
+const url = process.env["DATABASE_URL"] ?? "";
+const pool = new pg.Pool({ connectionString: url });
+const client = await pool.connect();
+const sql = postgres(url);
+
+const byHand: Transact = async (work) => {
+  await client.query("begin");
+  try {
+    await work(client);
+    await client.query("commit");
+  } catch (error) {
+    await client.query("rollback");
+    throw error;
+  }
+};
+
+await use("pg", byHand, pool, client);
+await use("postgres.js", (work) => sql.begin((tx) => work(tx)), sql);
+await use("drizzle-pg", (work) => overPg(pool).transaction((tx) => work(tx)), overPg(pool));
+await use("drizzle-postgres.js", (work) => overPostgres(sql).transaction((tx) => tx.transaction((inner) => work(inner))), overPostgres(sql));
+await use("function", (work) => byHand(() => work((statement, parameter) => client.query(statement, [parameter]))));
+
+await byHand(async (transaction) => {
+  await outbox.outbox.publishAll(
+    transaction,
+    [
+      [{}, { delayKey: "d", delayMs: 3_600_000, maxDelayMs: 7_200_000 }],
+      [{}, { uniqueKey: "u" }],
+      [{}, { deliverAt: new Date(1_000) }],
+    ],
+    { idempotencyKey: "once" },
+  );
+});
+
+client.release();
+await Promise.all([pool.end(), sql.end()]);
+
+// The client checks the rules, and the test broker those of a payload.
+const queues = await connect("test", { dial: new TestBroker().dial });
+await assert.rejects(queues.orders.publish(WRONG), breaksRules);
+await assert.rejects(queues.client.publish("orders", new Uint8Array()), { code: "schema-violation", path: "total_cents" });
+await queues.orders.publish({ totalCents: 1n });
+await queues.outbox.publish({});
+await queues.close();

@@ -1,0 +1,21 @@
+//! What the tests of the outbox with PostgreSQL's drivers need: the packages that the folders of tests/data/outbox pin, and those for Python.
+
+use anyhow::{Result, ensure};
+
+use crate::step::{Outcome, Step, root};
+use crate::{npm, python};
+
+/// Installs the packages of all three languages. Without a tool it says so; in CI that is an error.
+///
+/// # Errors
+/// When one of them cannot be installed.
+pub(crate) fn install() -> Result<()> {
+    let programs = root().join("tests/data/outbox");
+    npm::install("drivers for TypeScript", &programs.join("typescript"))?;
+    python::install_drivers()?;
+    // They are compiled here, because a test that prints nothing for a minute has failed.
+    let packages = ["build", "buf.build/go/protovalidate", "github.com/jackc/pgx/v5/stdlib"];
+    let built = Step::new("drivers for Go", "go", &packages).directory(&programs.join("go")).run()?;
+    ensure!(built != Outcome::Failed, "the drivers for Go cannot be built");
+    Ok(())
+}
