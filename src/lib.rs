@@ -2,7 +2,7 @@
 //!
 //! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is `commands/publish.rs`.
 //! - `common/` is the crate `qwerq-cli`, which has what the commands share: input, output, connections and failures.
-//! - `bench/` and `demo/` are the crates of those two commands.
+//! - `bench/`, `demo/` and `outbox/` are the crates of those three commands.
 //!
 //! [`run`] parses, runs one command, and turns its end into an exit code. `main.rs` only calls it: a library is compiled beside the
 //! broker, a program after it.

@@ -8,7 +8,7 @@ use super::Arguments;
 
 /// Each command stands under one heading.
 pub(super) const GROUPS: [(&str, &[&str]); 3] = [
-    ("Every day", &["demo", "serve", "apply", "gen", "publish", "consume", "call", "queue", "contract", "group", "schedule"]),
+    ("Every day", &["demo", "serve", "apply", "gen", "publish", "consume", "call", "queue", "contract", "group", "schedule", "outbox"]),
     ("On call", &["status", "explain", "find", "message", "dlq", "peek", "cancel", "lane", "audit"]),
     (
         "Operating",

@@ -113,6 +113,9 @@ pub(crate) enum Command {
     /// Publish a message at set times
     #[command(after_help = schedule::EXAMPLES)]
     Schedule(schedule::ScheduleArgs),
+    /// Publish messages when a transaction of PostgreSQL commits
+    #[command(after_help = qwerq_outbox::EXAMPLES)]
+    Outbox(qwerq_outbox::OutboxArgs),
     /// Send a request to a queue and print the reply
     #[command(after_help = call::EXAMPLES)]
     Call(call::CallArgs),
@@ -185,6 +188,7 @@ impl Command {
             Command::Message(args) => message::run(args),
             Command::Dlq(args) => dlq::run(args),
             Command::Schedule(args) => schedule::run(args),
+            Command::Outbox(args) => qwerq_outbox::run(args),
             Command::Call(args) => call::run(args),
             Command::Status(args) => status::run(args),
             Command::Explain(args) => explain::run(args),

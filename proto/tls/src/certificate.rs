@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use ring::digest;
 use rustls::pki_types::CertificateDer;
 
 /// What is told of a certificate.
@@ -78,6 +79,27 @@ impl Facts {
     pub(crate) fn is_self_signed(&self) -> bool {
         self.is_issued_by(self)
     }
+}
+
+/// The hash of a certificate by which a login is bound to its connection: `tls-server-end-point` of RFC 5929. `None`: the certificate's
+/// algorithm names no hash.
+#[must_use]
+pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    const OBJECT_IDENTIFIER: u8 = 0x06;
+    /// 1.2.840.113549.1.1 and 1.2.840.10045.4.3; one more number names the hash.
+    const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
+    const ECDSA: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03];
+    let mut parts = value(&mut certificate.as_ref(), SEQUENCE)?;
+    let _signed = next(&mut parts)?;
+    let algorithm = value(&mut value(&mut parts, SEQUENCE)?, OBJECT_IDENTIFIER)?;
+    let hash = match algorithm.split_last()? {
+        // MD5 and SHA-1 give way to SHA-256.
+        (4 | 5 | 11, RSA) | (2, ECDSA) => &digest::SHA256,
+        (12, RSA) | (3, ECDSA) => &digest::SHA384,
+        (13, RSA) | (4, ECDSA) => &digest::SHA512,
+        _ => return None,
+    };
+    Some(digest::digest(hash, certificate.as_ref()).as_ref().to_vec())
 }
 
 /// Whether the bytes are as many as they say, as those of a whole certificate or key are.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 
 pub use admission::Admission;
-pub use certificate::Facts;
+pub use certificate::{Facts, end_point_hash};
 pub use file::{FileError, is_file_name};
 pub use identity::Identity;
 pub use refusal::{CertificateRefused, explained};

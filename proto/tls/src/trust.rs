@@ -106,9 +106,21 @@ impl Trust {
     /// # Errors
     /// When rustls does not take one of them.
     pub fn client(&self, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, FileError> {
+        self.checking(identity, true)
+    }
+
+    /// The same for a client that takes a trusted certificate whatever names it has, as PostgreSQL's `sslmode=verify-ca` does.
+    ///
+    /// # Errors
+    /// See [`Trust::client`].
+    pub fn client_of_any_name(&self, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, FileError> {
+        self.checking(identity, false)
+    }
+
+    fn checking(&self, identity: Option<&Identity>, checks_name: bool) -> Result<Arc<ClientConfig>, FileError> {
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(self.authorities.clone()), provider()).build();
         let by_authorities = verifier.map_err(|error| self.unusable(&error))?;
-        let verifier = Arc::new(Explaining { by_authorities, given: self.given.clone() });
+        let verifier = Arc::new(Explaining { by_authorities, given: self.given.clone(), checks_name });
         configured(verifier, identity).map_err(|error| self.unusable(&error))
     }
 
@@ -117,7 +129,16 @@ impl Trust {
     /// # Errors
     /// None that can be foreseen.
     pub fn anybody() -> Result<Arc<ClientConfig>, Error> {
-        configured(Arc::new(Anybody), None)
+        Trust::any_certificate(None, false)
+    }
+
+    /// How a client connects that encrypts and takes every certificate, as PostgreSQL's `sslmode=require` does. With `demands_key` the
+    /// server must prove that it has the certificate's key, on which channel binding depends.
+    ///
+    /// # Errors
+    /// When rustls does not take the identity.
+    pub fn any_certificate(identity: Option<&Identity>, demands_key: bool) -> Result<Arc<ClientConfig>, Error> {
+        configured(Arc::new(Anybody { demands_key }), identity)
     }
 }
 
@@ -150,6 +171,7 @@ pub fn server_name(address: &str) -> std::io::Result<ServerName<'static>> {
 struct Explaining {
     by_authorities: Arc<WebPkiServerVerifier>,
     given: Vec<CertificateDer<'static>>,
+    checks_name: bool,
 }
 
 impl Explaining {
@@ -157,6 +179,9 @@ impl Explaining {
     fn is_given(&self, shown: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<bool, CertificateError> {
         if !is_given(&self.given, shown, now)? {
             return Ok(false);
+        }
+        if !self.checks_name {
+            return Ok(true);
         }
         match ParsedCertificate::try_from(shown).and_then(|parsed| verify_server_name(&parsed, name)) {
             Ok(()) => Ok(true),
@@ -199,10 +224,16 @@ impl ServerCertVerifier for Explaining {
             Err(error) => return Err(told(&error)),
         }
         let verified = self.by_authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        verified.map_err(|error| match error {
-            Error::InvalidCertificate(error) => told(&error),
+        match verified {
+            // rustls looks at the name after the chain.
+            Err(Error::InvalidCertificate(CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }))
+                if !self.checks_name =>
+            {
+                Ok(ServerCertVerified::assertion())
+            }
+            Err(Error::InvalidCertificate(error)) => Err(told(&error)),
             other => other,
-        })
+        }
     }
 
     fn verify_tls12_signature(
@@ -230,7 +261,9 @@ impl ServerCertVerifier for Explaining {
 
 /// Takes every certificate.
 #[derive(Debug)]
-struct Anybody;
+struct Anybody {
+    demands_key: bool,
+}
 
 impl ServerCertVerifier for Anybody {
     fn verify_server_cert(
@@ -246,20 +279,26 @@ impl ServerCertVerifier for Anybody {
 
     fn verify_tls12_signature(
         &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
+        match self.demands_key {
+            true => rustls::crypto::verify_tls12_signature(message, cert, dss, &provider().signature_verification_algorithms),
+            false => Ok(HandshakeSignatureValid::assertion()),
+        }
     }
 
     fn verify_tls13_signature(
         &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
+        match self.demands_key {
+            true => rustls::crypto::verify_tls13_signature(message, cert, dss, &provider().signature_verification_algorithms),
+            false => Ok(HandshakeSignatureValid::assertion()),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -104,7 +104,7 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
     sources.read_file()?;
     let settings = sources.settings()?;
     settings.auth_token.iter().for_each(output::secrets::remember);
-    let log = log_to_stderr()?;
+    let log = output::log::to_stderr()?;
     for warning in &sources.warnings {
         tracing::warn!("{warning}");
     }
@@ -337,19 +337,6 @@ fn own_variables() -> Result<BTreeMap<String, String>, Failure> {
         Err(_) => Err(Failure::usage(format!("{name} is not UTF-8")).next_step("give it a value that is text")),
     };
     named.filter(|(name, _)| name.starts_with("QWERQ_")).map(as_text).collect()
-}
-
-/// `RUST_LOG` filters the log; without it everything from `info` up is shown, but what openraft thinks aloud: the cluster says the rest.
-fn log_to_stderr() -> Result<Log, Failure> {
-    let log = Log::begin().map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
-    let filter =
-        tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=off"));
-    let lines = log.clone();
-    let format = tracing_subscriber::fmt().fmt_fields(output::log::OneLine).with_ansi(output::colour_on_stderr());
-    format.with_env_filter(filter).with_writer(move || lines.clone()).init();
-    // A panic prints to stderr by itself, which may be full.
-    std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
-    Ok(log)
 }
 
 fn warn_if_cluster_is_open(settings: &Settings) {

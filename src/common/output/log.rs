@@ -1,4 +1,4 @@
-//! The broker's log on stderr. It never holds the broker up: lines wait in a short queue for a thread that writes them, and while nobody reads
+//! The log of a broker or a relay. It never holds the process up: lines wait in a short queue for a thread that writes them, and while nobody reads
 //! them further lines are dropped. The log says how many once it goes on.
 
 use std::collections::VecDeque;
@@ -13,6 +13,7 @@ use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use super::secrets;
+use crate::failure::Failure;
 
 /// Bytes of lines that wait at most.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -150,6 +151,19 @@ impl Shared {
             self.changed.notify_all();
         }
     }
+}
+
+/// `RUST_LOG` filters the log; without it everything from `info` up is shown, but what openraft thinks aloud: the cluster says the rest.
+pub fn to_stderr() -> Result<Log, Failure> {
+    let log = Log::begin().map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
+    let filter =
+        tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=off"));
+    let lines = log.clone();
+    let format = tracing_subscriber::fmt().fmt_fields(OneLine).with_ansi(super::colour_on_stderr());
+    format.with_env_filter(filter).with_writer(move || lines.clone()).init();
+    // A panic prints to stderr by itself, which may be full.
+    std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
+    Ok(log)
 }
 
 /// What is written at once is a line.

@@ -36,7 +36,10 @@ pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
     let mut shown = said.clone();
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
         if let Some(ContextValue::String(word)) = error.get(kind) {
-            shown = shown.replace(word, &secret::hidden_in_address(word));
+            // The words of a connection string of PostgreSQL that has lost its quotes.
+            let password =
+                word.to_ascii_lowercase().find("password=").map(|at| format!("{}{}", &word[..at + "password=".len()], secret::HIDDEN));
+            shown = shown.replace(word, &secret::hidden_in_address(password.as_ref().unwrap_or(word)));
         }
     }
     Some(hidden(&shown)).filter(|shown| error.use_stderr() && *shown != said)

@@ -1,0 +1,328 @@
+//! The address of a database as people have it: a URL of libpq, Prisma, SQLAlchemy, JDBC or node-postgres, or libpq's `key=value` words.
+//!
+//! The driver's own parser refuses `sslmode=verify-full` and every parameter of another tool. No error here quotes a value: with a
+//! misplaced character, any part may be a piece of the password.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
+use tokio_postgres::Config;
+use tokio_postgres::config::ChannelBinding;
+
+use super::tls::{Mode, TlsSettings};
+
+/// The variables of libpq, for what the URL does not say.
+const VARIABLES: [(&str, &str); 10] = [
+    ("host", "PGHOST"),
+    ("port", "PGPORT"),
+    ("user", "PGUSER"),
+    ("password", "PGPASSWORD"),
+    ("dbname", "PGDATABASE"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslkey", "PGSSLKEY"),
+    ("channel_binding", "PGCHANNELBINDING"),
+];
+
+/// The beginnings of parameters that tune another tool's pool or driver, or ask for what is done anyway. They need no warning.
+const HARMLESS: [&str; 16] = [
+    "client_encoding",
+    "connection_limit",
+    "default_query_exec_mode",
+    "keepalives",
+    "max_",
+    "pgbouncer",
+    "pool",
+    "prepare",
+    "socket_timeout",
+    "sslcompression",
+    "sslnegotiation",
+    "sslsni",
+    "statement_cache",
+    "supa",
+    "target_session_attrs",
+    "uselibpqcompat",
+];
+
+/// Where Debian and Red Hat put the server's socket.
+const SOCKET_FOLDER: &str = "/var/run/postgresql";
+
+/// Names in lower case, and their values.
+type Parameters = BTreeMap<String, String>;
+
+/// All that is needed to connect.
+pub(crate) struct Settings {
+    /// At least one.
+    pub(super) servers: Vec<Server>,
+    /// The user, the password and the database.
+    pub(super) config: Config,
+    pub(super) tls: TlsSettings,
+    pub(super) schema: Option<String>,
+    pub(super) connect_timeout: Duration,
+    /// The names of unknown parameters.
+    pub(super) ignored: Vec<String>,
+}
+
+/// A host, or the folder of a socket.
+#[derive(Debug, Clone)]
+pub(super) struct Server {
+    pub(super) host: String,
+    pub(super) port: u16,
+}
+
+impl Server {
+    pub(super) fn is_socket(&self) -> bool {
+        self.host.starts_with('/')
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Server { host, port } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
+}
+
+impl Settings {
+    /// Reads an address. The error continues the sentence "the URL of the database".
+    pub(super) fn parse(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings, String> {
+        let text = text.trim_start_matches('\u{feff}').trim();
+        // `docker run --env-file` keeps the quotes of a value.
+        let text = ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(text);
+        let mut given = match text.split_once("://").filter(|(scheme, _)| !scheme.contains('=')) {
+            Some((scheme, rest)) => of_url(scheme, rest)?,
+            None => of_words(text).ok_or("is neither a URL nor a list of key=value")?,
+        };
+        given.retain(|_, value| !value.is_empty());
+        if given.iter().any(|(name, value)| name != "password" && value.to_ascii_lowercase().contains("password=")) {
+            return Err("has its password inside another part".to_owned());
+        }
+        if let Some(ssl) = given.remove("ssl") {
+            given.entry("sslmode".to_owned()).or_insert(ssl);
+        }
+        for (name, source) in VARIABLES {
+            if let Some(value) = variable(source) {
+                given.entry(name.to_owned()).or_insert(value);
+            }
+        }
+        let servers = servers(&mut given)?;
+        let config = config(&mut given)?;
+        let tls = tls(&mut given, config.get_channel_binding() == ChannelBinding::Require)?;
+        let paths = ["schema", "currentschema", "search_path"].map(|name| given.remove(name));
+        let schema = paths.iter().flatten().flat_map(|path| path.split(',')).map(|name| name.trim().trim_matches('"').to_owned()).next();
+        let seconds = given.remove("connect_timeout").map(|seconds| seconds.parse::<u16>()).transpose();
+        let seconds = seconds.map_err(|_| "has a connect_timeout that is not a number of seconds")?.filter(|seconds| *seconds > 0);
+        let ignored: Vec<String> = given.into_keys().filter(|name| !HARMLESS.iter().any(|harmless| name.starts_with(harmless))).collect();
+        // To ignore one of these could mean less protection than the user has asked for.
+        if let Some(name) = ignored.iter().find(|name| name.starts_with("ssl") || name.starts_with("tls") || *name == "require_auth") {
+            return Err(format!("has the parameter `{name}`; only sslmode, sslrootcert, sslcert and sslkey are supported"));
+        }
+        Ok(Settings { servers, config, tls, schema, connect_timeout: Duration::from_secs(seconds.unwrap_or(10).into()), ignored })
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'))
+}
+
+fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
+    let scheme = scheme.to_ascii_lowercase();
+    let product = scheme.trim_start_matches("jdbc:").split('+').next().unwrap_or_default();
+    if !["postgres", "postgresql", "postgis", "pgsql"].contains(&product) {
+        return Err("does not begin with postgres://".to_owned());
+    }
+    // A password may have a `?`, an `@` or a `/` that nobody has encoded.
+    let begins_query = |at: &usize| rest[at + 1..].split_once('=').is_some_and(|(name, _)| is_name(name));
+    let (address, query) =
+        rest.match_indices('?').map(|(at, _)| at).find(begins_query).map_or((rest, ""), |at| (&rest[..at], &rest[at + 1..]));
+    let (login, address) = address.rsplit_once('@').unwrap_or(("", address));
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let (hosts, name) = address.trim_end_matches('?').split_once('/').unwrap_or((address, ""));
+    let (hosts, ports): (Vec<&str>, Vec<&str>) = hosts.split(',').map(host_and_port).unzip();
+    let (hosts, ports) = (hosts.join(","), ports.join(","));
+    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let parts = [("user", user), ("password", password), ("dbname", name), ("host", hosts.as_str()), ("port", ports.as_str())];
+    let mut given: Parameters = parts.into_iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect();
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').filter(|(name, _)| is_name(name)).ok_or("has a parameter that is not NAME=VALUE")?;
+        if login.is_empty() && value.contains('@') && !["user", "password"].contains(&name) {
+            return Err("has an @ in a parameter".to_owned());
+        }
+        given.insert(name.to_ascii_lowercase(), decoded(value));
+    }
+    Ok(given)
+}
+
+fn host_and_port(address: &str) -> (&str, &str) {
+    match address.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((host, port)) => (host, port.trim_start_matches(':')),
+        None => address.split_once(':').unwrap_or((address, "")),
+    }
+}
+
+/// Reads `host=db password='it\'s'`.
+fn of_words(mut rest: &str) -> Option<Parameters> {
+    let mut given = Parameters::new();
+    while !rest.is_empty() {
+        let (name, after) = rest.split_once('=').filter(|(name, _)| is_name(name.trim_end()))?;
+        let after = after.trim_start();
+        let is_quoted = after.starts_with('\'');
+        let (mut characters, mut value) = (after[usize::from(is_quoted)..].chars(), String::new());
+        loop {
+            match characters.next() {
+                Some('\\') => value.push(characters.next()?),
+                Some('\'') if is_quoted => break,
+                Some(character) if is_quoted || !character.is_whitespace() => value.push(character),
+                None if is_quoted => return None,
+                _ => break,
+            }
+        }
+        given.insert(name.trim_end().to_ascii_lowercase(), value);
+        rest = characters.as_str().trim_start();
+    }
+    VARIABLES.iter().any(|(name, _)| given.contains_key(*name)).then_some(given)
+}
+
+fn servers(given: &mut Parameters) -> Result<Vec<Server>, String> {
+    let local = || if Path::new(SOCKET_FOLDER).is_dir() { SOCKET_FOLDER } else { "localhost" }.to_owned();
+    let hosts = given.remove("hostaddr").or(given.remove("host")).unwrap_or_else(local);
+    let ports = given.remove("port").unwrap_or_default();
+    let ports: Vec<&str> = ports.split(',').collect();
+    let server = |(at, host): (usize, &str)| -> Result<Server, String> {
+        let port = ports.get(at).unwrap_or(&ports[0]);
+        let port = if port.is_empty() { 5432 } else { port.parse().map_err(|_| "has a port that is not a number up to 65535")? };
+        if !host.starts_with('/') && !is_name(&host.replace([':', '%'], "")) {
+            return Err("has a host that is neither a name nor an address".to_owned());
+        }
+        Ok(Server { host: host.to_owned(), port })
+    };
+    hosts.split(',').enumerate().map(server).collect()
+}
+
+fn config(given: &mut Parameters) -> Result<Config, String> {
+    let mut config = Config::new();
+    if let Some(user) = given.remove("user") {
+        config.user(user);
+    }
+    if let Some(password) = given.remove("password") {
+        config.password(password);
+    }
+    if let Some(name) = given.remove("dbname") {
+        config.dbname(name);
+    }
+    if let Some(options) = given.remove("options") {
+        config.options(options);
+    }
+    config.application_name(given.remove("application_name").unwrap_or_else(|| "qwer-q outbox".to_owned()));
+    config.channel_binding(match given.remove("channel_binding").as_deref() {
+        Some("disable") => ChannelBinding::Disable,
+        Some("prefer") | None => ChannelBinding::Prefer,
+        Some("require") => ChannelBinding::Require,
+        Some(_) => return Err("has a channel_binding other than disable, prefer and require".to_owned()),
+    });
+    Ok(config)
+}
+
+fn tls(given: &mut Parameters, binds_channel: bool) -> Result<TlsSettings, String> {
+    let asked = given.remove("sslmode");
+    let mut mode = match asked.as_deref() {
+        Some("disable" | "false" | "0") => Mode::Disable,
+        Some("allow") => Mode::Allow,
+        Some("prefer") | None => Mode::Prefer,
+        Some("require" | "no-verify") => Mode::Require,
+        Some("verify-ca") => Mode::VerifyCa,
+        Some("verify-full" | "true" | "1") => Mode::VerifyFull,
+        Some(_) => return Err("has an sslmode other than disable, allow, prefer, require, verify-ca and verify-full".to_owned()),
+    };
+    let (authorities, identity) = match (given.remove("sslrootcert"), given.remove("sslcert"), given.remove("sslkey")) {
+        (authorities, Some(certificate), Some(key)) => (authorities, Some((certificate.into(), key.into()))),
+        // Prisma calls the authority `sslcert`.
+        (None, authorities, None) | (authorities, None, None) => (authorities, None),
+        _ => return Err("needs both sslcert and sslkey for a certificate of the client".to_owned()),
+    };
+    let is_strict = given.remove("sslaccept").is_some_and(|accepted| accepted != "accept_invalid_certs");
+    if mode != Mode::Disable && (is_strict || authorities.as_deref() == Some("system")) {
+        mode = Mode::VerifyFull;
+    }
+    // As in libpq, an authority that is named is used.
+    if asked.as_deref() == Some("require") && authorities.is_some() {
+        mode = mode.max(Mode::VerifyCa);
+    }
+    if mode == Mode::VerifyCa && authorities.is_none() {
+        return Err("has sslmode=verify-ca, which needs sslrootcert=FILE".to_owned());
+    }
+    Ok(TlsSettings { mode, authorities: authorities.filter(|file| file != "system").map(PathBuf::from), identity, binds_channel })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<String, String> {
+        let settings = Settings::parse(text, &|_| None)?;
+        let (config, servers) = (&settings.config, settings.servers.iter().map(Server::to_string).collect::<Vec<_>>().join(","));
+        let password = String::from_utf8_lossy(config.get_password().unwrap_or_default());
+        let (user, name) = (config.get_user().unwrap_or_default(), config.get_dbname().unwrap_or_default());
+        let more = settings.schema.iter().chain(&settings.ignored).cloned();
+        let more = more.chain(settings.tls.authorities.iter().map(|file| file.display().to_string()));
+        Ok(more.fold(format!("{user} {password} {servers} {name} {:?}", settings.tls.mode), |text, word| format!("{text} {word}")))
+    }
+
+    #[test]
+    fn addresses_are_read_as_people_have_them() {
+        for (text, expected) in [
+            ("postgres://u:p@db/shop", "u p db:5432 shop Prefer"),
+            ("\u{feff} \"postgresql://u:p@db:6432/shop\"\r\n", "u p db:6432 shop Prefer"),
+            ("postgresql://u:p@db/shop?schema=app&connection_limit=5&pgbouncer=true&pool_timeout=3", "u p db:5432 shop Prefer app"),
+            ("postgresql://u:p@db/shop?sslmode=require&sslcert=ca.pem&sslaccept=strict", "u p db:5432 shop VerifyFull ca.pem"),
+            ("postgresql://u:p@db/shop?sslmode=require&channel_binding=require", "u p db:5432 shop Require"),
+            ("postgres://u:p@db/shop?sslmode=require&sslrootcert=ca.pem", "u p db:5432 shop VerifyCa ca.pem"),
+            ("postgres://u:p@db/shop?sslrootcert=system", "u p db:5432 shop VerifyFull"),
+            ("postgresql+asyncpg://u:p@db/shop?ssl=require", "u p db:5432 shop Require"),
+            ("jdbc:postgresql://db/shop?user=u@x&password=p@1&ssl=true&currentSchema=a,b", "u@x p@1 db:5432 shop VerifyFull a"),
+            ("postgres://u@x:p@a/s?s#%41%zz+@db/shop?sslmode=disable&colour=red", "u@x p@a/s?s#A%zz+ db:5432 shop Disable colour"),
+            ("postgres://u:p@[::1]:1,db,10.0.0.1:3/shop", "u p [::1]:1,db:5432,10.0.0.1:3 shop Prefer"),
+            ("postgres://u:p@/shop?host=/cloudsql/a:b", "u p [/cloudsql/a:b]:5432 shop Prefer"),
+            ("postgres://u:p@%2Ftmp:7/shop", "u p /tmp:7 shop Prefer"),
+            ("host=a,b port = 7 user=u password='it\\'s ://' dbname=shop sslmode=allow", "u it's :// a:7,b:7 shop Allow"),
+        ] {
+            assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_address_is_refused_without_its_password() {
+        for (text, part) in [
+            ("mysql://u:hunter2@db/shop", "does not begin with"),
+            ("prisma+postgres://host/?api_key=hunter2", "does not begin with"),
+            ("u:hunter2@db/shop", "neither a URL"),
+            ("postgres://u:hunter2/shop", "port"),
+            ("postgres://u:1?hunter2=x@db/shop", "an @"),
+            ("postgres://u@db/shop&password=hunter2", "inside another part"),
+            ("Host=db;Username=u;Password=hunter2", "inside another part"),
+            ("host=db password='hunter2", "neither a URL"),
+            ("postgres://u:hunter2@db/shop?sslmode=verify", "other than"),
+            ("postgres://u:hunter2@db/shop?sslmod=verify-full", "`sslmod`"),
+            ("postgres://u:hunter2@db/shop?sslmode=verify-ca", "needs sslrootcert"),
+            ("postgres://u:hunter2@db/shop?sslkey=a.key", "both"),
+        ] {
+            let why = read(text).unwrap_err();
+            assert!(why.contains(part) && !why.contains("hunter2"), "{text}: {why}");
+        }
+    }
+
+    #[test]
+    fn the_variables_of_libpq_fill_in_what_the_url_leaves_out() {
+        let variable = |name: &str| match name {
+            "PGPASSWORD" | "PGUSER" => Some("other".to_owned()),
+            "PGSSLMODE" => Some("verify-full".to_owned()),
+            _ => None,
+        };
+        let Settings { config, tls, .. } = Settings::parse("postgres://u@db/shop", &variable).unwrap();
+        assert_eq!((config.get_user(), config.get_password(), tls.mode), (Some("u"), Some(&b"other"[..]), Mode::VerifyFull));
+    }
+}

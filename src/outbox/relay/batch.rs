@@ -1,0 +1,170 @@
+//! Publishes the claimed rows of one queue in their order, and says what has become of each. It knows no database.
+//!
+//! Publishes are atomic and go one at a time. Otherwise a nearly full queue could refuse a large message and take the next one of its key.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use qwerq::{Client, Error, ErrorCode, Message, Published};
+use tokio::time::{Instant, timeout};
+
+use super::message::{self, Active, Outgoing};
+use super::rows::{Claimed, Refused};
+
+/// How long the broker may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What has become of a batch. A row that it does not name stays in the outbox.
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    /// The ids and keys of the rows that the broker has.
+    pub(super) sent: Vec<(i64, String)>,
+    pub(super) refused: Vec<Refused>,
+    /// Why the others were not sent.
+    pub(super) stop: Option<Stop>,
+}
+
+#[derive(Debug)]
+pub(super) enum Stop {
+    /// The queue takes no messages now, for this reason.
+    Held(String),
+    /// The lease has run out, so another relay may be far ahead.
+    Late,
+    /// The connection is of no more use.
+    Lost(Error),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Stop {
+        let is_about_connection = matches!(error.code(), Some(ErrorCode::NotLeader | ErrorCode::Draining | ErrorCode::Unauthorized));
+        match error.refusal() {
+            Some(refusal) if !is_about_connection => Stop::Held(format!("{}: {}", refusal.name, refusal.message)),
+            _ => Stop::Lost(error),
+        }
+    }
+}
+
+/// Begins no publish after `until`. `active` is what is known of the queue's contract.
+pub(super) async fn send(broker: &Client, queue: &str, rows: Vec<Claimed>, active: &mut Option<Active>, until: Instant) -> Outcome {
+    let mut outcome = Outcome::default();
+    if rows.iter().any(|row| row.body.is_some())
+        && let Err(error) = in_time(Active::refresh(active, broker, queue)).await
+    {
+        return Outcome { stop: Some(error.into()), ..outcome };
+    }
+    let mut ready = Vec::with_capacity(rows.len());
+    for row in rows {
+        match message::of_row(row, active.as_ref()) {
+            Ok(outgoing) => ready.push(outgoing),
+            Err(refused) => outcome.refused.push(refused),
+        }
+    }
+    let mut runs: VecDeque<&[Outgoing]> = ready.chunk_by(|a, b| a.contract == b.contract).collect();
+    while let Some(run) = runs.pop_front() {
+        if until <= Instant::now() {
+            outcome.stop = Some(Stop::Late);
+            break;
+        }
+        let results = in_time(publish(broker, queue, run)).await.unwrap_or_else(|error| vec![Err(error); run.len()]);
+        let mut verdicts: Vec<Verdict> = results.into_iter().zip(run).map(|(result, row)| verdict(result, row, run.len())).collect();
+        if verdicts.iter().all(|verdict| matches!(verdict, Verdict::Stored)) {
+            outcome.sent.extend(run.iter().map(|row| (row.id, row.sent_as.clone())));
+            continue;
+        }
+        // Nothing may overtake a row that has to wait.
+        if let Some(at) = verdicts.iter().position(|verdict| matches!(verdict, Verdict::Waits(_))) {
+            runs.clear();
+            if let Some(Verdict::Waits(error)) = verdicts.drain(at..).next() {
+                outcome.stop = Some(error.into());
+            }
+        }
+        match (run, &verdicts[..]) {
+            ([row], [Verdict::Refused(error)]) => outcome.refused.push(refused(row, error)),
+            _ => parts(run, &verdicts).into_iter().rev().for_each(|part| runs.push_front(part)),
+        }
+    }
+    outcome
+}
+
+async fn in_time<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(ANSWER_TIMEOUT, request).await.unwrap_or(Err(Error::Disconnected { maybe_stored: true }))
+}
+
+async fn publish(broker: &Client, queue: &str, run: &[Outgoing]) -> Result<Vec<Result<Published, Error>>, Error> {
+    let publisher = broker.publisher_under(queue, run[0].contract);
+    match run {
+        // Only a publish that is not atomic follows the queue's `on_invalid`.
+        [row] => Ok(vec![publisher.publish(row.message.clone()).await]),
+        _ => Ok(publisher.submit_atomic(run.iter().map(|row| row.message.clone())).await?.await),
+    }
+}
+
+/// What the answer to one row means.
+#[derive(Debug)]
+enum Verdict {
+    /// It is in the queue, or among its dead letters.
+    Stored,
+    /// Only other rows of its publish were refused.
+    Fine,
+    /// The same row would be refused again.
+    Refused(Error),
+    Waits(Error),
+}
+
+/// Decides by the name of the error, and not by its class: `queue-full` is a rejection too.
+fn verdict(result: Result<Published, Error>, row: &Outgoing, rows: usize) -> Verdict {
+    let Err(error) = result else { return Verdict::Stored };
+    match error.code() {
+        Some(ErrorCode::AtomicRefused) if rows > 1 => Verdict::Fine,
+        Some(
+            ErrorCode::SchemaViolation
+            | ErrorCode::MessageTooLarge
+            | ErrorCode::InvalidArgument
+            | ErrorCode::InvalidName
+            | ErrorCode::InvalidHeader
+            | ErrorCode::ReservedQueue
+            | ErrorCode::VersionRetired,
+        ) => Verdict::Refused(error),
+        Some(ErrorCode::QueueFull) if never_fits(&row.message, &error) => Verdict::Refused(error),
+        _ => Verdict::Waits(error),
+    }
+}
+
+/// Whether the message alone is above the `max_bytes` of its queue.
+fn never_fits(message: &Message, error: &Error) -> bool {
+    let limit = error.refusal().filter(|refusal| refusal.detail("limit") == Some("max_bytes"));
+    let bytes = message.payload.len() + message.options.headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+    limit.and_then(|refusal| refusal.detail("value")?.parse::<usize>().ok()).is_some_and(|max_bytes| bytes > max_bytes)
+}
+
+fn refused(row: &Outgoing, error: &Error) -> Refused {
+    let refusal = error.refusal().expect("it has a code");
+    Refused { id: row.id, code: refusal.name.clone(), error: refusal.message.clone() }
+}
+
+/// Splits the rows that have a verdict into smaller publishes. Neighbours that are fine stay together, and each other row goes alone.
+fn parts<'a, T>(run: &'a [T], verdicts: &[Verdict]) -> Vec<&'a [T]> {
+    let is_fine = |verdict: &Verdict| matches!(verdict, Verdict::Fine);
+    // An answer that blames no row must not bring the same publish back.
+    let blames_none = verdicts.len() == run.len() && verdicts.iter().all(is_fine);
+    let mut rest = run;
+    let lengths = verdicts.chunk_by(|a, b| is_fine(a) && is_fine(b) && !blames_none).map(<[Verdict]>::len);
+    lengths.filter_map(|length| rest.split_off(..length)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_publish_is_split_around_the_rows_that_are_to_blame() {
+        let split = |marks: &str| {
+            let verdict = |mark| if mark == '.' { Verdict::Fine } else { Verdict::Refused(Error::Closed) };
+            let verdicts: Vec<Verdict> = marks.chars().map(verdict).collect();
+            parts(b"abcde", &verdicts).iter().map(|part| String::from_utf8_lossy(part)).collect::<Vec<_>>().join(" ")
+        };
+        for (marks, expected) in [("..x..", "ab c de"), ("xx...", "a b cde"), ("...", "abc"), ("", ""), (".....", "a b c d e")] {
+            assert_eq!(split(marks), expected, "{marks}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The statements by which rows leave the outbox: look, claim, then delete or refuse.
+//!
+//! None depends on the ids that were seen before, because a lower id can commit later. None joins, and each names a range of ids: the
+//! table is mostly empty, so its statistics are wrong just when it is large.
+
+use qwerq_proto::printable;
+use tokio_postgres::types::Type;
+
+use super::keys::{Keys, LOOK_BACK};
+use crate::database::{Database, Parameters, Problem, Tables};
+use crate::status::ms_since;
+
+/// The most rows of a batch.
+pub(super) const BATCH_ROWS_MAX: usize = 500;
+
+/// The most characters of an error that a table keeps.
+const ERROR_CHARS_MAX: usize = 2_000;
+
+/// The oldest rows of a queue.
+#[derive(Debug)]
+pub(super) struct Head {
+    pub(super) queue: String,
+    /// How long the first has waited.
+    pub(super) age_ms: u64,
+    /// In the order of their ids.
+    pub(super) rows: Vec<Seen>,
+}
+
+/// A row without its content.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Seen {
+    pub(super) id: i64,
+    pub(super) bytes: u64,
+    has_key: bool,
+}
+
+/// A row that has its key.
+#[derive(Debug)]
+pub(super) struct Claimed {
+    pub(super) id: i64,
+    pub(super) sent_as: String,
+    pub(super) message_id: Vec<u8>,
+    pub(super) payload: Option<Vec<u8>>,
+    pub(super) contract: Option<Vec<u8>>,
+    pub(super) body: Option<String>,
+    pub(super) options: Option<String>,
+}
+
+/// A row that no further attempt would help.
+#[derive(Debug)]
+pub(super) struct Refused {
+    pub(super) id: i64,
+    /// The name of an error code.
+    pub(super) code: String,
+    pub(super) error: String,
+}
+
+/// Finds the first queue after `after` that has rows. If it is `held`, its rows are not listed.
+pub(super) async fn look(database: &Database, after: Option<&str>, held: Option<&str>) -> Result<Option<Head>, Problem> {
+    let outbox = &database.tables.outbox;
+    // The settings must come before the planner, in the same transaction. That needs one text, which can have no parameters.
+    let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
+    let is_next = after.map_or_else(|| "true".to_owned(), |queue| format!("queue > {}", literal(queue)));
+    let is_wanted = held.map_or_else(|| "true".to_owned(), |queue| format!("head.queue <> {}", literal(queue)));
+    // Any plan but the index reads the whole backlog. Without `row_security` a policy causes an error, and hides nothing.
+    let statements = format!(
+        "set local enable_seqscan = off; set local enable_bitmapscan = off; set local enable_sort = off; set local row_security = off;
+        select queue, {}, array_to_string(array(
+            select concat_ws(' ', id, bytes, sent_as is not null) from {outbox}
+            where queue = head.queue and id >= head.id and {is_wanted} order by id limit {BATCH_ROWS_MAX}
+        ), ',')
+        from (select queue, id, created_at from {outbox} where {is_next} order by queue, id limit 1) head",
+        ms_since("created_at")
+    );
+    let Some(row) = database.first_row_of(&statements).await? else { return Ok(None) };
+    let seen = |text: &str| {
+        let mut words = text.split(' ');
+        Some(Seen { id: words.next()?.parse().ok()?, bytes: words.next()?.parse().ok()?, has_key: words.next()? == "t" })
+    };
+    Ok(Some(Head {
+        queue: row.try_get(0)?.unwrap_or_default().to_owned(),
+        age_ms: row.try_get(1)?.and_then(|ms| ms.parse().ok()).unwrap_or_default(),
+        rows: row.try_get(2)?.unwrap_or_default().split(',').map_while(seen).collect(),
+    }))
+}
+
+/// Gives a key to each of these rows that has none, and reads them, in the order of their ids.
+///
+/// It waits for the disk even where writers do not. So their commits are durable too, and no crash takes back a row that was published.
+pub(super) async fn claim(database: &Database, queue: &str, rows: &[Seen], keys: &mut Keys) -> Result<Vec<Claimed>, Problem> {
+    let statement = format!(
+        "update {} set sent_as = coalesce(sent_as, $6 || ($7 + array_position($5, id) - 1) || '.{LOOK_BACK}')
+        where queue = $1 and id between $2 and $3 and id = any($4)
+            and (select set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)) <> ''
+        returning id, sent_as, uuid_send(message_id), payload, contract, body::text, options::text",
+        database.tables.outbox
+    );
+    let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();
+    // Only these use up numbers. Otherwise a queue that is held for long would leave its old keys beyond the look-back.
+    let without_key: Vec<i64> = rows.iter().filter(|row| !row.has_key).map(|row| row.id).collect();
+    let ((first, last), number) = (range(&ids), keys.take(without_key.len()));
+    let parameters: &Parameters<'_> = &[
+        (&queue, Type::TEXT),
+        (&first, Type::INT8),
+        (&last, Type::INT8),
+        (&ids, Type::INT8_ARRAY),
+        (&without_key, Type::INT8_ARRAY),
+        (&keys.name, Type::TEXT),
+        (&number, Type::INT8),
+    ];
+    let mut claimed = Vec::with_capacity(ids.len());
+    for row in database.query(&statement, parameters).await? {
+        // A failover since the look has taken back a key. The next look sees that.
+        let Some(sent_as) = row.try_get::<_, Option<String>>(1)? else { return Ok(Vec::new()) };
+        claimed.push(Claimed {
+            id: row.try_get(0)?,
+            sent_as,
+            message_id: row.try_get(2)?,
+            payload: row.try_get(3)?,
+            contract: row.try_get(4)?,
+            body: row.try_get(5)?,
+            options: row.try_get(6)?,
+        });
+    }
+    claimed.sort_unstable_by_key(|row| row.id);
+    Ok(claimed)
+}
+
+/// Deletes rows that the broker has. Each is named by its id and its key: after a failover or a restore another row may have the id.
+///
+/// It does not wait for the disk. A row that a crash brings back still has its key.
+pub(super) async fn delete(database: &Database, queue: &str, sent: &[(i64, String)]) -> Result<(), Problem> {
+    if sent.is_empty() {
+        return Ok(());
+    }
+    let statement = format!(
+        "delete from {} where queue = $1 and id between $2 and $3 and sent_as = any($4)
+            and (select set_config('synchronous_commit', 'off', true)) <> ''",
+        database.tables.outbox
+    );
+    let (ids, keys): (Vec<i64>, Vec<&str>) = sent.iter().map(|(id, sent_as)| (*id, sent_as.as_str())).unzip();
+    let (first, last) = range(&ids);
+    database.execute(&statement, &[(&queue, Type::TEXT), (&first, Type::INT8), (&last, Type::INT8), (&keys, Type::TEXT_ARRAY)]).await?;
+    Ok(())
+}
+
+/// Moves rows to the table of refused ones.
+pub(super) async fn refuse(database: &Database, queue: &str, rows: &[Refused]) -> Result<(), Problem> {
+    let Tables { outbox, refused, .. } = &database.tables;
+    let statement = format!(
+        "with moved as (delete from {outbox} where queue = $1 and id between $2 and $3 and id = any($4) returning *)
+        insert into {refused} (id, queue, message_id, payload, contract, body, options, created_at, error_code, error)
+        select id, queue, message_id, payload, contract, body, options, created_at, $5[array_position($4, id)], $6[array_position($4, id)]
+        from moved"
+    );
+    let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();
+    let (codes, errors): (Vec<String>, Vec<String>) = rows.iter().map(|row| (storable(&row.code), storable(&row.error))).unzip();
+    let (first, last) = range(&ids);
+    let parameters: &Parameters<'_> = &[
+        (&queue, Type::TEXT),
+        (&first, Type::INT8),
+        (&last, Type::INT8),
+        (&ids, Type::INT8_ARRAY),
+        (&codes, Type::TEXT_ARRAY),
+        (&errors, Type::TEXT_ARRAY),
+    ];
+    database.execute(&statement, parameters).await.map(drop)
+}
+
+fn range(ids: &[i64]) -> (i64, i64) {
+    (ids.iter().copied().min().unwrap_or_default(), ids.iter().copied().max().unwrap_or_default())
+}
+
+/// An error as one short line of ASCII. It may quote a row, and no character in it may make the database refuse the statement.
+pub(super) fn storable(error: &str) -> String {
+    let mut text = String::new();
+    for character in printable::line(error).chars().take(ERROR_CHARS_MAX) {
+        if character.is_ascii() { text.push(character) } else { text.extend(character.escape_unicode()) }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_error_is_one_short_line_that_every_encoding_has() {
+        assert_eq!(storable("a\0\n€"), "a\\u0000\\n\\u{20ac}");
+        assert_eq!(storable(&"x".repeat(1 << 20)).len(), ERROR_CHARS_MAX);
+    }
+}
