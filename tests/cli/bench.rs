@@ -60,6 +60,15 @@ fn benches_of_lanes_work_off_each_backlog_and_the_small_lane_gets_its_turn() {
 }
 
 #[test]
+fn a_bench_of_records_keeps_each_one_and_finds_the_one_that_it_looks_for() {
+    let value = figures(&["--scenario", "records", "--scenario", "find", "--messages", "200", "--durability", "none"]);
+    assert_eq!(value("find.records"), 201.0);
+    for name in ["records.round_trip_over_none", "find.by_id_ms", "find.by_value_ms", "find.nothing_ms"] {
+        assert!(value(name) > 0.0, "{name}");
+    }
+}
+
+#[test]
 fn the_messages_of_the_bench_keep_its_value_rules() {
     assert!(figures(&["--scenario", "rules", "--messages", "200", "--durability", "none"])("rules.enforced_over_none") > 0.0);
 }

@@ -33,6 +33,9 @@ fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
     let fresh = &json_lines(&demo, &["peek", "fresh"])[0];
     assert!(age_s(fresh) + 29 * 60 <= age_s(first), "{fresh}");
     contains_all(&done(&demo, &["dlq", "list", "refunds", "--json"]), &["partner answered 502", "timeout after", "no such payment"]);
+    let order = ["attempt 1 failed", "attempt 2 failed", "acknowledged by billing-0 in attempt 3", "inv-", "payments"];
+    contains_all(&done(&demo, &["find", "4711"]), &order);
+    contains_all(&done(&demo, &["message", "list", "invoices"]), &["in-flight 40%"]);
 
     assert_eq!((entries(demo.data()), entries(own.path())), (1, 0));
     demo.signal(Signal::INT);

@@ -40,6 +40,8 @@ mod outages;
 mod purges;
 // Who reads what `consume` prints.
 mod readers;
+// `find`, and the records of finished messages.
+mod records;
 // `--where` finds messages and dead letters.
 mod search;
 // No secret reaches a log, the audit trail, a data directory or any output.

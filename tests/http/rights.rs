@@ -202,6 +202,7 @@ pub(crate) fn body(method: &str, path: &str) -> Value {
         (_, "reject") if path.contains("/groups/") => json!({}),
         (_, "ack" | "nack" | "reject" | "release") => leases,
         (_, "extend") => json!({"lease_ids": ["00"], "visibility_timeout_ms": 1_000}),
+        (_, "progress") => json!({"lease_id": "00", "percent": 1}),
         (_, "call") => json!({"timeout_ms": 1}),
         (_, "lanes") => json!({"lane": "acme", "options": {}}),
         (_, "pause" | "resume") if path.contains("/lanes/") => json!({"lane": "acme"}),
@@ -226,6 +227,7 @@ fn routes(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String, V
         let Some(short) = path.strip_prefix("/api/v1").filter(|path| !["/login", "/logout"].contains(path)) else { continue };
         let filled = path.replace("{queue}", "orders").replace("{group}", "billing").replace("{version}", "1").replace("{id}", "2");
         let filled = filled.replace("{token}", "nobody").replace("{schedule}", "nightly").replace("{seq}", "0");
+        let filled = filled.replace("{message}", "01KBCS6XTW0000000000000001").replace("/find", "/find?value=4711");
         let filled = if path.ends_with("/diff") { format!("{filled}?from=1") } else { filled };
         for method in item.as_object().expect("operations").keys().map(|method| method.to_uppercase()) {
             let mut allowed = Vec::new();

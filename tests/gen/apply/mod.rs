@@ -12,6 +12,8 @@ mod mistakes;
 mod order;
 // Random files.
 mod random;
+// Records of finished messages, and result types.
+mod records;
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -44,6 +44,8 @@ fn usual(document: &Value, schema: &Value, name: &str) -> Value {
         "version" => json!(1),
         "payload_text" => json!(""),
         "files" => json!({"order.proto": CONTRACT}),
+        "message" if is(schema, "string") => json!("01KBCS6XTW0000000000000001"),
+        "lease_id" => json!("00"),
         "lease_ids" => json!(["00"]),
         _ if is(schema, "object") => {
             let is_required = |name: &str| schema["required"].as_array().is_some_and(|required| required.contains(&json!(name)));

@@ -72,6 +72,9 @@ const PAGES = {
   refusing: "/queues/payments",
   "dead-letters": "/queues/refunds",
   found: "/search?q=sku-9017",
+  order: "/search?q=4711",
+  finished: "/queues/orders?state=finished",
+  progress: "/queues/invoices?state=in-flight",
   publish: "/queues/orders/publish",
 };
 
@@ -102,7 +105,7 @@ for (const [scheme, width] of [["light", 1440], ["dark", 390]]) {
   });
 }
 
-test("the search box finds a queue, an ordering key and a message id", async (t) => {
+test("the search box finds a queue, an ordering key, a message id and a finished order", async (t) => {
   const page = await visit(t, "/settings");
   const search = async (text) => {
     await page.keyboard.press("/");
@@ -115,8 +118,12 @@ test("the search box finds a queue, an ordering key and a message id", async (t)
   await page.locator(".hit").getByText("key sku-9017 waits in group warehouse").waitFor();
   const [letter] = (await get("/queues/refunds/dlq")).letters;
   await search(letter.id);
-  await leads(page, () => page.getByRole("link", { name: `dead letter ${letter.seq}` }).click());
-  await page.locator("details[open]").getByText(letter.id).waitFor();
+  await leads(page, () => page.getByRole("link", { name: `the dead letter of message ${letter.source_seq}` }).click());
+  await page.locator(`[data-state=dead] [data-id="${letter.id}"]`).waitFor();
+  await search("4711");
+  assert.deepEqual(await page.locator(".hit .queue").allInnerTexts(), ["orders", "payments"]);
+  await leads(page, () => page.getByRole("link", { name: /^the record of message/ }).first().click());
+  assert.match(await page.locator("details[open] .timeline").innerText(), /attempt 1 failed[^]*attempt 2 failed[^]*acknowledged[^]*inv-/);
 });
 
 test("a failed refund is found by its customer and redriven", async (t) => {

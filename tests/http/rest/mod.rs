@@ -16,6 +16,7 @@ mod leases;
 mod message_options;
 mod messages;
 mod queues;
+mod records;
 mod refusals;
 mod schedules;
 mod schemas;

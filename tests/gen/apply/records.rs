@@ -1,0 +1,41 @@
+//! Records, the field of `find` and a result type in the file.
+
+use super::{apply, ends, export_and_compare, shop};
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, done, json_lines};
+
+const FILE: &str = r#"from = "."
+
+[[queue]]
+name = "orders"
+message = "shop.v1.Order"
+result = "shop.v1.Customer"
+keep_finished = "7d"
+keep_finished_bytes = "10MiB"
+find_by = "customer.id"
+"#;
+
+#[test]
+fn records_and_results_are_applied_and_exported() {
+    let (broker, project) = (Broker::start(&[]), shop(FILE));
+    // The field can only be named after the contract.
+    done(&broker, &["queue", "create", "orders"]);
+    contains_all(&apply(&broker, &project, &[]), &["result = \"shop.v1.Customer\"", "find_by = \"customer.id\""]);
+    let exported = export_and_compare(&broker).0.read("qwerq.toml");
+    contains_all(&exported, &FILE.lines().skip(2).collect::<Vec<_>>());
+    project.edit("qwerq.toml", "customer.id", "customer.di");
+    contains_all(&ends(1, &broker, &project, &["apply"]), &["find_by cannot be `customer.di`"]);
+}
+
+#[test]
+fn a_plan_says_that_it_erases_records_and_prune_erases_none() {
+    let (broker, project) = (Broker::start(&[]), shop(FILE));
+    apply(&broker, &project, &[]);
+    done(&broker, &["publish", "orders", r#"{"id":"a"}"#]);
+    done(&broker, &["consume", "orders", "-n", "1"]);
+    project.edit("qwerq.toml", "\"7d\"", "\"none\"");
+    contains_all(&ends(4, &broker, &project, &["apply", "--dry-run"]), &["erases the queue's 1 record"]);
+    project.edit("qwerq.toml", "keep_finished = \"none\"\n", "");
+    contains_all(&apply(&broker, &project, &["--prune"]), &["keep_finished = \"7d\"", "only the file can reset it"]);
+    assert_eq!(json_lines(&broker, &["peek", "orders", "--finished"]).len(), 1);
+}
