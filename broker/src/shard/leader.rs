@@ -2,6 +2,8 @@
 //!
 //! Nothing here is durable. A follower has an empty one, and a single broker leads until it stops. Read on in `replication/mod.rs`.
 
+use std::time::Instant;
+
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Dispatch, Pending, State};
 
@@ -31,6 +33,8 @@ pub(super) struct Leader {
     pub(super) replies: Vec<Reply>,
     /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
     pub(super) first_seqs: Vec<u64>,
+    /// Since when the batch holds acks that nothing waits for.
+    pub(super) acks_held_since: Option<Instant>,
     pub(super) waiting: Waiting,
     pub(super) jobs: Jobs,
     pub(super) large_replies: LargeReplies,
@@ -57,6 +61,7 @@ impl Leader {
             pipeline: Pipeline::new(commits),
             replies: Vec::new(),
             first_seqs: Vec::new(),
+            acks_held_since: None,
             waiting: Waiting::default(),
             jobs: Jobs::default(),
             large_replies: LargeReplies::default(),

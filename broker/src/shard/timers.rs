@@ -136,6 +136,8 @@ const TIMERS: &[Timer] = &[
     Timer { due: |shard| shard.leader.backups.until_due().map(Due::In), action: Action::Batch(|shard, _| Ok(shard.serve_backup())) },
     // The last turn has left messages that it could deliver.
     Timer { due: |shard| shard.leader.frames.has_more.then_some(Due::Now), action: Action::Wake },
+    // Acks have waited long enough for the sync of another entry.
+    Timer { due: |shard| shard.until_acks_are_due().map(Due::In), action: Action::Wake },
     // The journal is to be synced, in the durability mode `interval` or for a lease.
     Timer { due: |shard| shard.syncs.until_due(shard.parts.config.durability).map(Due::In), action: Action::End(Shard::sync_if_due) },
     // A checkpoint is to begin.

@@ -153,6 +153,14 @@ impl Log {
         self.groups.iter().map(of).chain(self.entries.iter().map(finished)).sum::<usize>() as u64
     }
 
+    /// The settled messages of each group, if the batch has some and nothing else.
+    pub(super) fn only_settlements(&self) -> Option<impl Iterator<Item = (GroupKey, &[Seq])>> {
+        let has_others = !self.entries.is_empty() || !self.dead_letters.is_empty() || !self.finishing.is_empty();
+        let has_ended = |group| self.ended.get(group).is_some_and(|ended| !ended.is_empty());
+        let is_only = !has_others && !self.groups.is_empty() && !self.groups.iter().any(has_ended);
+        is_only.then(|| self.groups.iter().filter_map(|group| Some((*group, &self.settles.get(group)?[..]))))
+    }
+
     /// Whether another `bytes` fit into the batch.
     pub(in crate::shard) fn has_room(&self, bytes: usize) -> bool {
         self.batch.len() + bytes + BATCH_SLACK_BYTES <= self.batch_bytes_max

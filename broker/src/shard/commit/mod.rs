@@ -5,6 +5,7 @@
 
 pub(super) mod apply;
 mod deleted_queues;
+mod held_acks;
 pub(super) mod log;
 pub(super) mod pipeline;
 

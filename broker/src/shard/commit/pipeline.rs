@@ -281,9 +281,12 @@ impl Reply {
 }
 
 impl Shard {
-    /// Ends a turn's batch: commits it, or submits it without waiting.
+    /// Ends a turn's batch: commits it, submits it without waiting, or [holds](super::held_acks) it.
     pub(in crate::shard) fn end_batch(&mut self) -> Result<(), Fault> {
         self.write_endings()?;
+        if self.holds_acks() {
+            return Ok(());
+        }
         if !self.may_overlap() {
             return self.commit();
         }

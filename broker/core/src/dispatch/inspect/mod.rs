@@ -1,4 +1,4 @@
-//! Read-only queries for operators. Nothing here changes what is delivered.
+//! Read-only queries for operators and the shard. Nothing here changes what is delivered.
 
 pub(super) mod backlog;
 pub(super) mod consumers;
@@ -6,4 +6,5 @@ pub(super) mod explain;
 pub(super) mod explain_flow;
 pub(super) mod leases;
 pub(super) mod obstacle;
+mod settlements;
 pub(super) mod symptoms;
