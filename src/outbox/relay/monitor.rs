@@ -54,14 +54,14 @@ impl Figures {
         let families = [
             ("ready", "1 if the relay is connected to the database and to the broker.", flag(self.lack().is_none())),
             ("working", "1 if this relay has the lease.", flag(self.works.load(Relaxed))),
-            ("relayed_total", "Rows that the broker has taken.", number(&self.relayed)),
-            ("refused_total", "Rows that were moved to the table of refused rows.", number(&self.refused)),
+            ("sent_rows_total", "Rows that the broker has taken.", number(&self.relayed)),
+            ("refused_rows_total", "Rows that were moved to the table of refused rows.", number(&self.refused)),
             ("held_queues", "Queues that take no messages now.", number(&self.held_queues)),
             ("oldest_row_age_seconds", "Age of the oldest row that the last round saw.", number(&self.oldest_ms) / 1e3),
             ("poll_duration_seconds", "Duration of the slowest query for rows in the last round.", number(&self.poll_us) / 1e6),
         ];
         let family = |(name, help, value): (&str, &str, f64)| {
-            let (kind, name) = (if name.ends_with("_total") { "counter" } else { "gauge" }, format!("qwerq_outbox_{name}"));
+            let (kind, name) = (if name.ends_with("_total") { "counter" } else { "gauge" }, format!("qwerq_relay_{name}"));
             format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
         };
         families.map(family).concat()
