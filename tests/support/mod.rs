@@ -34,6 +34,7 @@ pub(crate) mod python;
 pub(crate) mod raw;
 pub(crate) mod records;
 pub(crate) mod regions;
+pub(crate) mod relay;
 pub(crate) mod report;
 pub(crate) mod repository;
 pub(crate) mod session;

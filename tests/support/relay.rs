@@ -1,0 +1,109 @@
+//! `qwer-q outbox relay` as a process, with its log in a file.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
+use std::process::{Child, Command, ExitStatus, Stdio};
+
+use rustix::process::Signal;
+use tempfile::NamedTempFile;
+
+use super::broker::{address_in, binary};
+use super::child::Finish;
+use super::http::ask;
+use super::patience::{Patient, Wait, give_up};
+use super::signal::signal;
+
+/// `qwer-q outbox` for a database, whatever the variables of the one who runs the tests say.
+pub(crate) fn outbox_command(url: &str, args: &[&str]) -> Command {
+    let mut command = Command::new(binary());
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+        command.env_remove(name);
+    }
+    command.arg("outbox").args(args).env("QWERQ_DATABASE_URL", url).env_remove("QWERQ_AUTH_TOKEN");
+    command
+}
+
+/// A relay that runs; killed when dropped.
+pub(crate) struct Relay {
+    child: Child,
+    log: NamedTempFile,
+    /// Where /metrics and /readyz are.
+    pub(crate) http: SocketAddr,
+}
+
+impl Relay {
+    /// Starts one with further flags. It may not have connected yet.
+    pub(crate) fn start(url: &str, broker: &str, flags: &[&str]) -> Relay {
+        Relay::start_by(outbox_command(url, &["relay", "--broker", broker]).args(flags))
+    }
+
+    /// The same by a command of the test's.
+    pub(crate) fn start_by(command: &mut Command) -> Relay {
+        let log = NamedTempFile::new().expect("a temporary file");
+        command.env("QWERQ_METRICS_PORT", "0").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.reopen().expect("it is there"));
+        let mut child = command.spawn().expect("the binary starts");
+        let mut line = String::new();
+        let stdout = Patient::new("the relay has started", child.stdout.take().expect("stdout is piped"));
+        BufReader::new(stdout).read_line(&mut line).expect("stdout is text");
+        let mut relay = Relay { child, log, http: ([127, 0, 0, 1], 0).into() };
+        relay.http = address_in(&line, "http").unwrap_or_else(|| panic!("the relay does not start: {}", relay.log()));
+        relay
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.log.path()).expect("the log is text")
+    }
+
+    /// Waits until something is so. If it never is, the test fails with the log.
+    #[track_caller]
+    pub(crate) fn until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+        let mut wait = Wait::default();
+        while !is_so() {
+            if !wait.goes_on(0) {
+                give_up(&format!("{what}; the relay has said: {}", self.log()));
+            }
+        }
+    }
+
+    /// Waits until the log has these words.
+    #[track_caller]
+    pub(crate) fn until_says(&self, words: &str) {
+        self.until(&format!("the relay says {words:?}"), || self.log().contains(words));
+    }
+
+    /// GET: status and body.
+    pub(crate) fn get(&self, path: &str) -> (u16, String) {
+        let answer = ask(self.http, "GET", path, &[], b"");
+        (answer.status, answer.text().to_owned())
+    }
+
+    /// A sample of /metrics, by its name after `qwerq_relay_`.
+    pub(crate) fn metric(&self, name: &str) -> f64 {
+        let (body, start) = (self.get("/metrics").1, format!("qwerq_relay_{name} "));
+        body.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or_else(|| panic!("{name} is in {body}"))
+    }
+
+    pub(crate) fn signal(&self, kind: Signal) {
+        signal(&self.child, kind);
+    }
+
+    /// SIGTERM, and the exit status.
+    #[track_caller]
+    pub(crate) fn terminate(&mut self) -> ExitStatus {
+        self.signal(Signal::TERM);
+        self.child.finish().status
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
