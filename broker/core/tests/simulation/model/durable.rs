@@ -238,7 +238,7 @@ impl Queue {
     pub(super) fn push(&mut self, at: Millis, item: &Item, message: u64, copy: u64) -> Seq {
         let seq = self.next_seq;
         self.next_seq += 1;
-        let Item { size, properties: Properties { key, expires_at, lane, priority }, .. } = *item;
+        let Item { size, properties: Properties { key, expires_at, lane, priority, .. }, .. } = *item;
         self.has_had_turns |= item.properties.has_lane_or_priority();
         self.stored.insert(seq, Stored { size, key, lane, priority, at, expires_at, message, copy, dead_letter_of: None });
         seq
