@@ -124,7 +124,10 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
         })?;
     }
     if let Some(path) = &given.lane_by {
-        options.lane_by = read_path(path)?;
+        options.lane_by = read_path("lane_by", path)?;
+    }
+    if let Some(path) = &given.find_by {
+        options.find_by = read_path("find_by", path)?;
     }
     if given.dead_letter_queue.is_some() {
         options.dead_letter_queue = queue_option::dead_letter_queue(given).map_or(Ok(String::new()), read_dead_letter_queue)?;
@@ -159,7 +162,7 @@ pub(crate) fn has_lane_options(options: &QueueOptions) -> bool {
 }
 
 /// The path of a field, as far as it can be checked without the contract. Empty: none.
-fn read_path(path: &str) -> Result<String, wire::Error> {
+fn read_path(option: &str, path: &str) -> Result<String, wire::Error> {
     let path = path.trim();
     if path.is_empty() || path == NONE {
         return Ok(String::new());
@@ -167,10 +170,10 @@ fn read_path(path: &str) -> Result<String, wire::Error> {
     let is_name = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if path.len() > LANE_BY_BYTES_MAX || !path.split('.').all(is_name) {
         let text = format!(
-            "lane_by cannot be `{}`; write the names of fields with dots between them, such as customer.id, in at most {LANE_BY_BYTES_MAX} bytes",
+            "{option} cannot be `{}`; write the names of fields with dots between them, such as customer.id, in at most {LANE_BY_BYTES_MAX} bytes",
             excerpt(path)
         );
-        return Err(ErrorCode::InvalidArgument.with(text).detail("field", "lane_by"));
+        return Err(ErrorCode::InvalidArgument.with(text).detail("field", option));
     }
     Ok(path.to_owned())
 }
@@ -192,6 +195,7 @@ pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire:
         schema_mode: Some(options.schema_mode.unwrap_or(schema_mode).to_string()),
         max_message_bytes: Some(u64::from(options.max_message_bytes)),
         lane_by: Some(if options.lane_by.is_empty() { NONE } else { &options.lane_by }.to_owned()),
+        find_by: Some(if options.find_by.is_empty() { NONE } else { &options.find_by }.to_owned()),
         dead_letter_queue: Some(if options.dead_letter_queue.is_empty() { NONE } else { &options.dead_letter_queue }.to_owned()),
         rate: Some(rate_on_wire(options.rate)),
         lane_rate: Some(rate_on_wire(options.lane_rate)),

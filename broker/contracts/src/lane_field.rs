@@ -1,4 +1,5 @@
-//! [`LaneField`]: the field that a queue's option `lane_by` names, and the lane that a payload has in it.
+//! [`LaneField`]: the field that a queue's option `lane_by` names, and the lane that a payload has in it. `find_by` names such a
+//! field too.
 //!
 //! It scans the wire bytes itself, and does not validate them. It does not depend on queues.
 
@@ -83,12 +84,22 @@ impl LaneField<'_> {
     /// or zero, whatever default the field declares. A payload that breaks the contract is read as far as that is possible.
     #[must_use]
     pub fn lane(&self, payload: &[u8]) -> String {
+        self.read(payload, LANE_BYTES_MAX)
+    }
+
+    /// The same value, however long it is.
+    #[must_use]
+    pub fn value(&self, payload: &[u8]) -> String {
+        self.read(payload, usize::MAX)
+    }
+
+    fn read(&self, payload: &[u8], bytes_max: usize) -> String {
         let mut value = None;
         self.walk(&self.steps, payload, &mut value);
         let (Some(value), Some((_, field))) = (value, self.steps.last()) else { return String::new() };
         if let RawValue::Bytes(bytes) = value {
             let text = std::str::from_utf8(bytes).unwrap_or_default();
-            return text[..text.floor_char_boundary(LANE_BYTES_MAX)].to_owned();
+            return text[..text.floor_char_boundary(bytes_max)].to_owned();
         }
         lane_of_number(number(field.kind, value))
     }
@@ -170,6 +181,12 @@ impl NoLaneField<'_> {
     /// What is wrong with the path.
     #[must_use]
     pub fn cause(&self) -> String {
+        self.cause_for("a lane")
+    }
+
+    /// The same for another use of the field. `user` completes "... needs one string, integer or enum".
+    #[must_use]
+    pub fn cause_for(&self, user: &str) -> String {
         let NoLaneField { tables, path, prefix, message, name, field } = *self;
         let Some(field) = field else { return format!("{} has no field `{name}`", tables.message_name(message)) };
         let what = match field.label {
@@ -180,7 +197,7 @@ impl NoLaneField<'_> {
         };
         match field.label != Label::Repeated && prefix.len() + name.len() < path.len() {
             true => format!("`{prefix}{name}` {what}, so it has no fields"),
-            false => format!("`{prefix}{name}` {what}, and a lane needs one string, integer or enum"),
+            false => format!("`{prefix}{name}` {what}, and {user} needs one string, integer or enum"),
         }
     }
 

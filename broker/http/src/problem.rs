@@ -153,6 +153,8 @@ pub fn status(code: ErrorCode) -> StatusCode {
         | E::SchemaIncompatible
         | E::ContractUnknown
         | E::VersionRetired
+        | E::RecordsOff
+        | E::MessageFailed
         | E::ReplyTypeMissing => StatusCode::CONFLICT,
         E::NoResponders | E::ResponderLost => StatusCode::FAILED_DEPENDENCY,
         E::Overloaded => StatusCode::TOO_MANY_REQUESTS,

@@ -8,7 +8,7 @@ use std::time::Instant;
 use prost::{DecodeError, Message};
 use qwerq_core::SessionId;
 use qwerq_core::options::UnknownWord;
-use qwerq_proto::{ErrorCode, Excerpt, Frame, Opcode, encode_frame, excerpt, op, secret, wire};
+use qwerq_proto::{ErrorCode, Excerpt, Frame, Opcode, PROGRESS_TEXT_BYTES_MAX, encode_frame, excerpt, op, secret, wire};
 use tokio::sync::oneshot;
 
 use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
@@ -184,6 +184,11 @@ async fn carry_out(
         | Request::ExtendVisibility(request) => {
             let (requester, settle) = incoming.read(request)?;
             Command::Settle(requester, opcode, settle)
+        }
+        Request::Progress(request) => {
+            let (requester, progress) = incoming.read(request)?;
+            let text = progress.text[..progress.text.floor_char_boundary(PROGRESS_TEXT_BYTES_MAX)].to_owned();
+            Command::Progress(requester, Box::new(wire::Progress { text, ..progress }))
         }
         Request::Call(request) => {
             let (requester, call) = incoming.read(request)?;

@@ -35,6 +35,8 @@ pub enum Need {
     Known,
     /// Any right for the queue.
     Any,
+    /// `publish`, `call` or `look` for the queue: the rights of those who may ask what has become of a message.
+    Outcome,
     /// This right for the queue; `admin` is for no queue.
     Right(Right),
 }
@@ -72,6 +74,8 @@ impl Caller {
             Need::Right(Right::Consume) if group.is_some() => self.who.demand_group(queue, group)?,
             Need::Right(right) => self.who.demand(right, queue)?,
             Need::Any => self.who.demand_any(queue)?,
+            Need::Outcome if self.who.may(Right::Call, queue) || self.who.may(Right::Look, queue) => {}
+            Need::Outcome => self.who.demand(Right::Publish, queue)?,
             Need::Known if !queue.is_empty() => self.who.demand_any(queue)?,
             Need::Nothing | Need::Seen(_) | Need::Known => {}
         }

@@ -240,6 +240,8 @@ pub enum Command {
         /// Whole frames.
         frames: Vec<u8>,
     },
+    /// PROGRESS.
+    Progress(Requester, Box<wire::Progress>),
     /// PUBLISH.
     Publish(Box<PublishCommand>),
     /// CONSUME.
@@ -299,6 +301,7 @@ impl Command {
             Command::Register(command) => Some(command.requester),
             Command::SchemaActivate(command) => Some(command.requester),
             Command::Settle(requester, _, settle) => settle.confirm.then_some(*requester),
+            Command::Progress(requester, progress) => progress.confirm.then_some(*requester),
             Command::Consume(requester, _)
             | Command::Fetch(requester, _)
             | Command::Receive(requester, ..)
@@ -341,6 +344,7 @@ impl Command {
             | Command::Mark(Some(session), _)
             | Command::Cancel(session, _)
             | Command::Credit(session, _)
+            | Command::Progress(Requester { session, .. }, _)
             | Command::Settle(Requester { session, .. }, ..) => Some(*session),
             other => other.requester().map(|requester| requester.session),
         }

@@ -17,6 +17,7 @@ mod dead_letters;
 mod delivery;
 mod fault;
 mod filters;
+mod find_field;
 mod format;
 mod history;
 mod jobs;
@@ -301,6 +302,7 @@ impl Shard {
             Command::Credit(session, credit) => self.credit(session, &credit),
             Command::Unsubscribe(requester, unsubscribe) => self.unsubscribe(requester, &unsubscribe),
             Command::Settle(requester, opcode, settle) => self.settle(requester, opcode, &settle),
+            Command::Progress(requester, progress) => self.progress(requester, &progress),
             Command::Operation(requester, operation) => self.operate(requester, &operation)?,
             Command::Audited(caller, record) => self.admin().record_outside_change(&caller, *record),
             Command::Register(command) => self.change_contract(command.requester, |shard| shard.admin().schema_register(*command))?,

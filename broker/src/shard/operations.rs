@@ -61,6 +61,8 @@ impl Shard {
             Dump(dump) => self.dump(requester.session, dump),
             CancelDelayed(cancel) => deferred(self.cancel_delayed(requester, cancel)),
             Explain(explain) => deferred(self.admin().explain(requester, explain.clone())),
+            Find(find) => self.admin().find(requester, find),
+            MessageStatus(status) => self.admin().message_status(requester, status),
             MessageList(list) => self.admin().message_list(list),
             MessageGet(name) => self.admin().message_get(name),
             MessageRetry(name) => self.admin().intervene(name, Intervention::Retry),

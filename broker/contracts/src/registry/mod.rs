@@ -19,7 +19,7 @@ use rustc_hash::FxBuildHasher;
 
 pub use self::{choice::Choice, rules::Side};
 use crate::validator::tables::Tables;
-use crate::{Contract, Fingerprint};
+use crate::{Contract, Fingerprint, LaneField};
 
 /// Queues are spread over this many maps, so that an install copies few entries.
 const SHARDS: usize = 256;
@@ -86,8 +86,14 @@ impl QueueContract {
     /// The lanes of payloads that `version` has accepted, from the field `path`. An older version may lack the field, or have another
     /// name for it: then the payloads are read as a consumer of the active version reads them. `None`: that lacks the field, too.
     pub fn lanes<'a>(&self, version: u32, path: &str, payloads: impl Iterator<Item = &'a [u8]>) -> Option<Vec<String>> {
-        let field = self.version(version).into_iter().chain(self.active()).find_map(|version| version.contract.lane_field(path).ok())?;
+        let field = self.field(version, path)?;
         Some(payloads.map(|payload| field.lane(payload)).collect())
+    }
+
+    /// The field `path` in `version`, or else in the active one.
+    #[must_use]
+    pub fn field<'a>(&'a self, version: u32, path: &'a str) -> Option<LaneField<'a>> {
+        self.version(version).into_iter().chain(self.active()).find_map(|version| version.contract.lane_field(path).ok())
     }
 
     /// All versions, by number.

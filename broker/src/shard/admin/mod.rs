@@ -9,6 +9,7 @@ pub(super) mod clients;
 pub(super) mod contracts;
 mod dead_letters;
 mod diagnosis;
+mod find;
 mod groups;
 mod messages;
 pub(super) mod queues;
@@ -27,6 +28,7 @@ use clients::holders::Holders;
 use clients::seen::Clients;
 use dead_letters::redrive_cursors::RedriveCursors;
 use messages::failed_attempts::FailedAttempts;
+use messages::progress::Reports;
 use queues::lanes::LaneLists;
 use view::Admin;
 
@@ -45,6 +47,10 @@ pub(super) struct AdminState {
     pub(super) last_backup: LastBackup,
     /// Why the messages that are not settled have failed.
     pub(super) failed_attempts: FailedAttempts,
+    /// How far the handlers are.
+    pub(super) progress: Reports,
+    /// The queues of which the log has said that they drop results.
+    pub(super) losing_results: std::collections::BTreeSet<qwerq_core::QueueId>,
     /// The names of closed sessions that may hold messages.
     holders: Holders,
     /// Redrives and purges of dead letters that need further requests.

@@ -21,6 +21,7 @@ use crate::shard::{Command, Fault, Parts, Shard};
 
 use super::AdminState;
 use super::diagnosis::explain::ExplainJob;
+use super::find::scan::FindJob;
 use super::queues::lanes::LaneListJob;
 
 /// The shard as administration sees it.
@@ -38,6 +39,12 @@ impl Shard {
 impl Job for ExplainJob {
     fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
         shard.admin().explain_step(self, meter)
+    }
+}
+
+impl Job for FindJob {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+        shard.admin().find_step(self, meter)
     }
 }
 

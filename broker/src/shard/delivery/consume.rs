@@ -176,6 +176,9 @@ impl Shard {
     pub(in crate::shard) fn settle(&mut self, requester: Requester, opcode: Opcode, settle: &wire::Settle) {
         let now = self.clock.now();
         self.leases_named(now, requester.session, &settle.lease_ids);
+        if let (Opcode::Ack, Some(result)) = (opcode, &settle.result) {
+            return self.ack_with_result(now, requester, settle, result);
+        }
         // Each dead letter gets a copy.
         let reason = &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let stack = &settle.stack[..settle.stack.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];

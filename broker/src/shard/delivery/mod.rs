@@ -8,9 +8,11 @@ pub(super) mod consume;
 pub(super) mod fetch;
 mod group_rights;
 pub(super) mod new_groups;
+mod progress;
 mod read;
 mod recalls;
 pub(super) mod receipts;
+mod results;
 mod serve;
 pub(super) mod transit;
 

@@ -1,7 +1,7 @@
 //! How a new message gets its lane and priority: from its publisher, or from the field that the queue's `lane_by` names.
 //!
 //! Whoever stores a message calls [`give_lane`] or [`give_lanes`], then [`check_lane`], then the core's admission. This module does not
-//! know the limits of a lane. `admin/queues/lane_by.rs` keeps the option and the contract in agreement.
+//! know the limits of a lane. `admin/queues/field_options.rs` keeps the option and the contract in agreement.
 
 use qwerq_core::options::Mode;
 use qwerq_core::{Priority, Queue, State};

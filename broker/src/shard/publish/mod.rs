@@ -30,6 +30,7 @@ use super::command::{Command, PublishCommand};
 use super::commit::log::MovedMessage;
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::dead_letters::Cause;
+use super::find_field::{FindField, hashes_in};
 use super::format::check_flow_control;
 use super::lookup::queue_not_found;
 use super::{Fault, Shard};
@@ -60,6 +61,7 @@ impl Shard {
             return Ok(());
         }
         command.violations.iter().for_each(|(_, error)| self.parts.metrics.checked(&command.publish.queue, error));
+        let find_field = FindField::if_hashing(&self.parts, target);
         let bytes = batch_bytes(&command.publish.items);
         let mut is_long = !self.log.has_room(bytes);
         if is_long {
@@ -110,6 +112,9 @@ impl Shard {
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
                         let (mut head, replaced) = accept(&mut self.leader.pending, target, &self.clock, now, item, id);
+                        if let Some(field) = &find_field {
+                            head.properties.find = field.hashes(id, command.schema_version, &item.payload, &item.ordering_key);
+                        }
                         let (due, attachment) = (head.due, &item.attachment);
                         head.size += u32::try_from(attachment.len()).expect("an attachment is bounded");
                         let content = content(item, id, self.clock.wall_at(now), command.schema_version);
@@ -160,7 +165,9 @@ impl Shard {
             let (mut messages, mut bytes) = (Vec::new(), 0);
             while messages.len() < MESSAGES_PER_ENTRY_MAX && bytes < MOVED_BYTES {
                 let Some((position, id, error)) = invalid.next() else { break };
-                let message = invalid_message(command, position, id, &error, self.clock.wall_at(now));
+                let mut message = invalid_message(command, position, id, &error, self.clock.wall_at(now));
+                message.head.properties.find =
+                    hashes_in(&self.parts, self.state.queue(queue).expect("just found or created"), &message.stored);
                 bytes += message.stored.len();
                 messages.push(message);
             }

@@ -150,7 +150,8 @@ impl Shard {
         let mut stored = Vec::with_capacity(item.payload.len() + 128);
         content(&item, id, self.clock.wall_at(now), version).encode(&mut stored);
         let size = u32::try_from(size).expect("admission checked the size");
-        let head = ItemHead { size, properties: properties(&item, expires_at), due: 0, dedup: None };
+        let find = crate::shard::find_field::hashes_in(&self.parts, queue, &stored);
+        let head = ItemHead { size, properties: qwerq_core::Properties { find, ..properties(&item, expires_at) }, due: 0, dedup: None };
         self.log.push_moved(now, Origin::Scheduled(Box::new(run)), vec![MovedMessage { head, stored }]);
         Ok(())
     }

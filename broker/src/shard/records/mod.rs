@@ -17,6 +17,7 @@ use crate::limits::{BATCH_ITEM_BYTES, MOVED_BYTES};
 use crate::store::Write;
 
 use super::dead_letters::truncated;
+use super::find_field::complete_record;
 use super::{Fault, Shard};
 pub(super) use read::tracked;
 
@@ -201,7 +202,11 @@ impl Shard {
             result: result.as_ref().map(|(bytes, version)| (&bytes[..], *version)),
             left_out_bytes: None,
         };
-        self.payloads.if_sound(id, seq, |stored| record.encode(stored, out))?;
-        Some(facts.properties.of_record())
+        let encode = |stored: &[u8]| {
+            record.encode(stored, out);
+            complete_record(&self.parts, queue, facts.properties.find, stored, out)
+        };
+        let find = self.payloads.if_sound(id, seq, encode)?;
+        Some(Properties { find, ..facts.properties.of_record() })
     }
 }

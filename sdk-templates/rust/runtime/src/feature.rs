@@ -26,6 +26,13 @@ pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
     if let Some(needed) = needed_by_burst(options) {
         return Some(needed);
     }
+    // An older broker does what `none` says.
+    if options.keep_finished_ms() != 0 || options.keep_finished_bytes.is_some() {
+        return Feature::V0_1_1.needed_for("records of finished messages");
+    }
+    if !matches!(options.find_by(), "" | "none") {
+        return Feature::V0_1_1.needed_for("finding messages by a field");
+    }
     // An older broker does what `drop` says.
     if options.on_unmatched.as_ref().is_some_and(|word| word != "drop") {
         return Feature::V0_1_1.needed_for("keeping unmatched messages");

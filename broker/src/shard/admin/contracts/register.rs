@@ -4,6 +4,7 @@
 //! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
 
 use bytes::Bytes;
+use qwerq_core::options::Mode;
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
 use qwerq_proto::{ErrorCode, wire};
 use sha2::{Digest as _, Sha256};
@@ -20,7 +21,7 @@ use super::compatibility::{Progress, refusal};
 use super::value_rules::{check_sense, with_rules};
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
-use crate::shard::admin::queues::lane_by::{check_keeps_lane_field, lane_field_lost_by};
+use crate::shard::admin::queues::field_options::{check_keeps_fields, fields_lost_by};
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
 
@@ -53,8 +54,9 @@ impl Admin<'_> {
             format::check(self.parts(), self.state(), Format::V0_1_1, "a result type")?;
         }
         check_sense(&command.queue, &command.contract, rules)?;
+        let notes = Vec::from_iter(lost_results(&command.queue, &command.contract, &options));
         if is_new && command.dry_run {
-            return Ok(with_rules(self.first_version(command), &command.contract, rules));
+            return Ok(with_rules(wire::SchemaResponse { notes, ..self.first_version(command) }, &command.contract, rules));
         }
         if is_new {
             self.commit_alone(self.state().create_queue(&command.queue, options))?;
@@ -67,7 +69,7 @@ impl Admin<'_> {
         let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
         // `force` does not pass these. A dry run without it lists them as findings.
         if !command.dry_run || command.force {
-            check_keeps_lane_field(queue, &command.contract)?;
+            check_keeps_fields(queue, &command.contract)?;
             self.check_dead_letter_contracts(queue, message_type, fingerprint)?;
             self.check_accepts_schedules(queue, &command.contract, rules)?;
             self.check_keeps_filters(queue, &command.contract, &command.check.filters, command.force)?;
@@ -79,12 +81,12 @@ impl Admin<'_> {
         let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
         let refused = refusal(queue, &checked, command.protected, clients);
         let rule_warnings = Vec::from_iter(without_effect);
-        let response = wire::SchemaResponse { existed: known.is_some(), rule_warnings, ..checked.on_wire(queue) };
+        let response = wire::SchemaResponse { existed: known.is_some(), rule_warnings, notes, ..checked.on_wire(queue) };
         let response = with_rules(response, &command.contract, rules);
         if command.dry_run {
             let record = self.new_record(queue, command);
             let version = wire::SchemaVersion { version: known.unwrap_or(record.version), ..version_on_wire(queue, &record) };
-            let mut findings = Vec::from_iter(lane_field_lost_by(queue, &command.contract));
+            let mut findings = fields_lost_by(queue, &command.contract);
             findings.extend(self.dead_letters_broken_by(queue, message_type, fingerprint));
             findings.extend(self.schedules_broken_by(queue, &command.contract, rules));
             findings.extend(self.filters_broken_by(queue, &command.contract, &command.check.filters, command.force));
@@ -294,6 +296,16 @@ impl Admin<'_> {
         }
         Ok(())
     }
+}
+
+/// The note for a contract whose results would have no record to live in.
+fn lost_results(queue: &str, contract: &Contract, options: &QueueOptions) -> Option<String> {
+    (contract.result_type().is_some() && options.keep_finished_ms == 0).then(|| match options.mode {
+        Mode::Stream => format!("`{queue}` is a stream, which keeps no records, so it drops the results"),
+        Mode::Queue => {
+            format!("queue `{queue}` keeps no records, so it drops the results; keep them: qwer-q queue update {queue} --keep-finished 7d")
+        }
+    })
 }
 
 fn sources(command: &RegisterCommand) -> Vec<(String, [u8; 32])> {

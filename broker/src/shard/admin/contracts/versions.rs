@@ -9,7 +9,7 @@ use super::compatibility::{Progress, refusal};
 use super::register::{compare_first, no_such_version, version_on_wire};
 use super::value_rules::with_rules;
 use crate::shard::admin::Admin;
-use crate::shard::admin::queues::lane_by::check_needs_no_contract;
+use crate::shard::admin::queues::field_options::check_needs_no_contract;
 use crate::shard::command::{ActivateCommand, Compare};
 use crate::shard::connections::reply::Handled;
 use crate::shard::connections::sessions::Session;
@@ -20,7 +20,7 @@ impl Admin<'_> {
         let queue = queue_of(self.state(), &select.queue)?;
         let version = queue.schemas().version(select.version).ok_or_else(|| no_such_version(queue, select.version))?;
         self.check_version_suits_dead_letters(queue, version)?;
-        self.check_version_keeps_lane_field(queue, select.version)?;
+        self.check_version_keeps_fields(queue, select.version)?;
         self.check_version_makes_sense(queue, select.version)?;
         self.check_version_keeps_filters(queue, select.version, &command.check.filters, select.force)?;
         let checked = match self.check(queue, Some(select.version), command.protected, queue.options.rules, &command.check) {

@@ -22,6 +22,7 @@ use crate::metrics::{Sender, Sent};
 use crate::runtime;
 use crate::session::{Action, Requester};
 use crate::shard::filters::search::Search;
+use crate::shard::find_field::hashes_in;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{check_lane, give_lane};
 use crate::shard::publish::priority_of;
@@ -356,7 +357,6 @@ impl Admin<'_> {
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
         stored::attachment(&mut stored, attachment);
-        let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, ..properties };
         let contract = contract.filter(|_| schema_version == 0).map(|queue| (CONTRACT_QUEUE, queue));
         let content = Content {
             id,
@@ -370,6 +370,8 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
+        let find = hashes_in(self.parts(), queue, &stored);
+        let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
         self.check_reaches_a_group(queue, only, &stored)?;
         self.admit(to, &message, id)?;
         if let Some(warning) = warning {

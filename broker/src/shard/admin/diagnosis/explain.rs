@@ -8,20 +8,23 @@ use std::collections::BTreeMap;
 use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Head, Obstacle};
 use qwerq_core::stored::{Fields, key_hash};
-use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
+use qwerq_core::{Candidates, DelayedKey, MessageId, Probe, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
 use crate::limits::KEY_BYTES_MAX;
 use crate::session::Requester;
 use crate::shard::lookup::{group_of, queue_of};
 
-use super::explanation::{DeadLetter, Teller};
-use crate::shard::Fault;
+use super::explanation::{DeadLetter, Teller, finished, with_progress};
 use crate::shard::admin::Admin;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
 use crate::shard::jobs::Rest;
 use crate::shard::jobs::budget::Meter;
+use crate::shard::{Fault, records};
+
+/// The most records that one reply tells of.
+const RECORDS_MAX: usize = 100;
 
 /// An EXPLAIN whose message is being looked for.
 #[derive(Debug)]
@@ -32,6 +35,8 @@ pub(in crate::shard) struct ExplainJob {
     delayed: Option<DelayedKey>,
     seq: Option<Seq>,
     dead_letters: Vec<DeadLetter>,
+    /// The records of the id that is asked for, the newest first, without their messages' contents.
+    records: Vec<wire::Tracked>,
     /// Bytes read that the budget has not counted yet.
     bytes: usize,
 }
@@ -45,6 +50,8 @@ enum Cursor {
     Live(Seq),
     /// At this dead letter.
     DeadLetters(Seq),
+    /// Below this record.
+    Records(Seq),
     /// Nowhere: all is found.
     Done,
 }
@@ -68,7 +75,16 @@ impl Admin<'_> {
             (Some(seq), _) => self.after_message(&request, seq),
             (None, true) => Cursor::Done,
         };
-        let job = ExplainJob { requester, seq: request.seq, request, cursor, delayed: None, dead_letters: Vec::new(), bytes: 0 };
+        let job = ExplainJob {
+            requester,
+            seq: request.seq,
+            request,
+            cursor,
+            delayed: None,
+            dead_letters: Vec::new(),
+            records: Vec::new(),
+            bytes: 0,
+        };
         self.start_job(requester.session, job)
     }
 
@@ -109,7 +125,11 @@ impl Admin<'_> {
             search.cursor = match search.cursor {
                 Cursor::Delayed(after) => self.look_at_delayed(id, after, &mut search)?,
                 Cursor::Live(seq) => self.look_at_message(id, seq, &mut search)?,
-                Cursor::DeadLetters(seq) => self.look_at_dead_letter(id, seq, &mut search)?,
+                Cursor::DeadLetters(seq) => match self.look_at_dead_letter(id, seq, &mut search)? {
+                    Cursor::Done => Cursor::Records(Seq::MAX),
+                    next => next,
+                },
+                Cursor::Records(end) => self.look_at_records(id, end, &mut search)?,
                 Cursor::Done => break,
             };
             meter.count(std::mem::take(&mut search.bytes));
@@ -175,6 +195,25 @@ impl Admin<'_> {
         Ok(Cursor::DeadLetters(base + seq + 1))
     }
 
+    /// Reads the newest record below `end` that may have the id, if its chunk has one.
+    fn look_at_records(&mut self, id: QueueId, end: Seq, search: &mut ExplainJob) -> Result<Cursor, Fault> {
+        let wanted = <[u8; MESSAGE_ID_BYTES]>::try_from(search.request.id.as_ref()).ok().filter(|_| search.records.len() < RECORDS_MAX);
+        let stream = self.state().records(self.state().queue(id).expect("just looked up"));
+        let found =
+            stream.zip(wanted).and_then(|(stream, wanted)| stream.messages().candidates(0..end, 0, &Probe::for_id(MessageId(wanted))));
+        let Some(Candidates { from, seqs }) = found else { return Ok(Cursor::Done) };
+        let Some(&number) = seqs.last() else { return Ok(Cursor::Records(from)) };
+        let read = |stored: &[u8]| search.is_meant(stored).then(|| records::tracked(number, stored)).flatten();
+        let record = self.read_message((id.records(), Space::Live), number, read)?.flatten();
+        if let Some(record) =
+            record.filter(|record| search.request.group.is_empty() || ["", search.request.group.as_str()].contains(&record.group.as_str()))
+        {
+            let message = record.message.as_ref().map(|message| wire::Delivered { seq: message.seq, ..wire::Delivered::default() });
+            search.records.push(wire::Tracked { message, result: None, failures: Vec::new(), ..record });
+        }
+        Ok(Cursor::Records(number))
+    }
+
     /// What is in the way in each group that is asked about, by the group's name.
     fn heads(&self, id: QueueId, search: &ExplainJob) -> BTreeMap<String, Head> {
         let (now, state, dispatch, request) = (self.clock().now(), self.state(), self.dispatch(), &search.request);
@@ -219,8 +258,20 @@ impl Admin<'_> {
         let is_asked = |group: &str| request.group.is_empty() || request.group == group;
         if search.seq.is_none() && !request.id.is_empty() {
             let dead_letters = search.dead_letters.iter().filter(|dead_letter| dead_letter.group.as_deref().is_none_or(is_asked));
-            let told: Vec<_> = dead_letters.map(|dead_letter| teller.dead_lettered(dead_letter)).collect();
-            return if told.is_empty() { vec![teller.unknown(&request.group, "with that id")] } else { told };
+            let is_told = |record: &wire::Tracked| {
+                search
+                    .dead_letters
+                    .iter()
+                    .any(|letter| letter.source_seq == seq_of(record) && letter.group.as_deref().unwrap_or_default() == record.group)
+            };
+            let finished = search.records.iter().rev().filter(|record| !is_told(record)).map(finished);
+            let mut told: Vec<_> = finished.chain(dead_letters.map(|dead_letter| teller.dead_lettered(dead_letter))).collect();
+            if told.is_empty() {
+                let mut unknown = teller.unknown(&request.group, "with that id");
+                unknown.text.extend(self.reach_of_records(queue).map(|reach| format!("; {reach}")));
+                told.push(unknown);
+            }
+            return told;
         }
         if heads.is_empty() {
             return vec![self.explain_without_group(&teller, queue, search)];
@@ -239,10 +290,16 @@ impl Admin<'_> {
                     match search.dead_letters.iter().find(|dead_letter| dead_letter.group.as_deref().is_none_or(|name| name == group.name))
                     {
                         Some(dead_letter) => teller.dead_lettered(dead_letter),
-                        None => teller.message(&group.name, seq, &Obstacle::Settled),
+                        None => match search.records.iter().find(|record| record.group == group.name && seq_of(record) == Some(seq)) {
+                            Some(record) => finished(record),
+                            None => teller.message(&group.name, seq, &Obstacle::Settled),
+                        },
                     }
                 }
-                obstacle => teller.message(name, seq, obstacle),
+                obstacle => {
+                    let holding = self.dispatch().holding(GroupKey { queue: id, group: group.id }, seq);
+                    with_progress(teller.message(name, seq, obstacle), holding.and_then(|holding| self.own().progress.of(&holding)))
+                }
             }
         };
         heads.iter().map(explain).collect()
@@ -257,16 +314,19 @@ impl Admin<'_> {
     }
 }
 
-/// Whether a stored form, which begins with the id, has this one.
+/// The position that the message of a record had.
+fn seq_of(record: &wire::Tracked) -> Option<Seq> {
+    record.message.as_ref().map(|message| message.seq)
+}
+
+/// Whether a stored form has this id.
 fn has_id(stored: &[u8], id: &[u8]) -> bool {
-    const FIELD: &[u8] = &[6 << 3 | 2, 16];
-    stored.strip_prefix(FIELD).is_some_and(|rest| rest.starts_with(id))
+    Fields::of(stored).id().is_some_and(|found| found == *id)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use qwerq_core::MessageId;
     use qwerq_core::stored::Content;
 
     #[test]

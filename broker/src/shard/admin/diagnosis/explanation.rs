@@ -291,6 +291,31 @@ impl<'a> Teller<'a> {
     }
 }
 
+/// How a message has ended, by its record.
+pub(in crate::shard::admin) fn finished(record: &wire::Tracked) -> wire::Explanation {
+    let wire::Tracked { group, outcome, attempt, error, .. } = record;
+    let (seq, ended_ms) = (record.message.as_ref().map_or(0, |message| message.seq), record.ended_at_ms());
+    let place = if group.is_empty() { String::new() } else { format!(" in group `{group}`") };
+    let attempts = if *attempt == 1 { "1 attempt".to_owned() } else { format!("{attempt} attempts") };
+    let why = if error.is_empty() { String::new() } else { format!(" ({error})") };
+    let at = crate::shard::dead_letters::rfc3339(ended_ms);
+    let text = format!("message {seq} is finished{place}: {outcome} at {at} after {attempts}{why}");
+    let numbers = [("seq", seq), ("attempts", u64::from(*attempt)), ("ended_ms", ended_ms), ("record", record.record())];
+    let mut details: Details = numbers.map(|(name, number)| (name, number.to_string())).into();
+    details.extend([("outcome", outcome.clone()), ("error", error.clone())]);
+    explanation(group, "finished", text, details)
+}
+
+/// Adds what the handler of a leased message has reported.
+pub(in crate::shard::admin) fn with_progress(mut told: wire::Explanation, progress: Option<(u32, &str)>) -> wire::Explanation {
+    if let Some((percent, text)) = progress {
+        let words = if text.is_empty() { String::new() } else { format!(" ({text})") };
+        told.text = format!("{}; its handler reports {percent}%{words}", told.text);
+        told.details.extend([("percent".to_owned(), percent.to_string()), ("progress_text".to_owned(), text.to_owned())]);
+    }
+    told
+}
+
 fn explanation(group: &str, cause: &str, text: String, details: Details) -> wire::Explanation {
     let details: HashMap<_, _> = details.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     wire::Explanation { group: group.to_owned(), cause: cause.to_owned(), text, details, next: None }

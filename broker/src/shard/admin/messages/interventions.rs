@@ -6,13 +6,14 @@
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::stored::Fields;
 use qwerq_core::{MessageId, Seq};
+use qwerq_proto::tracked::state::WAITING;
 use qwerq_proto::{ErrorCode, secret, wire};
 
 use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
 use crate::session::Action;
 use crate::shard::lookup::{group_of, queue_of};
 
-use super::list::{SETTLED, WAITING, check_id, not_found};
+use super::list::{SETTLED, check_id, not_found};
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
 use crate::shard::connections::reply::Handled;

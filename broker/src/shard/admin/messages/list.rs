@@ -8,6 +8,7 @@ use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::stored::Fields;
 use qwerq_core::{Attempt, Group, Millis, Queue, QueueId, Seq, Space};
+use qwerq_proto::tracked::state::{IN_FLIGHT, RETRYING, SNOOZED, WAITING};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, excerpt, wire};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
@@ -20,11 +21,7 @@ use crate::shard::connections::reply::Handled;
 /// Messages that MESSAGE_LIST gives when the request does not say how many.
 const LISTED_DEFAULT: usize = 100;
 
-/// The states of a message in a group.
-const IN_FLIGHT: &str = "in-flight";
-const RETRYING: &str = "retrying";
-const SNOOZED: &str = "snoozed";
-pub(in crate::shard::admin) const WAITING: &str = "waiting";
+/// The state of a message that its group has settled. The others are those of `find`.
 pub(in crate::shard::admin) const SETTLED: &str = "settled";
 
 /// How a step of the search for a message has ended.
@@ -147,6 +144,8 @@ impl Admin<'_> {
                 consumer_address: self.client_address(holding.session).to_owned(),
                 held_since_ms: Some(self.clock().wall_at(holding.since)),
                 waits_in_client: holding.waits,
+                percent: self.own().progress.of(&holding).map(|(percent, _)| percent),
+                progress_text: self.own().progress.of(&holding).map_or("", |(_, text)| text).to_owned(),
                 ..named
             },
             (None, Some(tried)) => wire::MessageState {

@@ -88,7 +88,7 @@ impl Admin<'_> {
                 format!("a dead letter queue keeps no records; set keep_finished on `{source}`, which then records its dead letters");
             return Err(ErrorCode::InvalidArgument.with(text));
         }
-        self.check_lane_by(queue, &options.lane_by)?;
+        self.check_field_options(queue, &options)?;
         self.check_rules(queue, options.rules)?;
         check_options(self.parts(), self.state(), &options)?;
         self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;

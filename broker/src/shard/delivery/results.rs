@@ -1,0 +1,130 @@
+//! An ACK with a result. The record of its message keeps a valid result. A wrong one makes a dead letter at once, because a retry would do
+//! the work again.
+//!
+//! Only the shard knows the queue of a lease, so it validates the result. `records/` writes the record.
+
+use bytes::Bytes;
+use qwerq_contracts::Unknown;
+use qwerq_contracts::registry::Side;
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::{LeaseId, Millis, Queue, Seq};
+use qwerq_proto::{ErrorCode, Opcode, RESULT_BYTES_MAX, wire};
+
+use crate::metrics::{Sender, Sent};
+use crate::session::Requester;
+use crate::shard::Shard;
+use crate::shard::connections::reply;
+use crate::shard::dead_letters::postponed::not_written_yet;
+use crate::shard::records::Remarks;
+
+/// The reply to a request about one lease.
+pub(super) fn settled_one(outcome: Result<(), wire::Error>) -> wire::Settled {
+    match outcome {
+        Ok(()) => wire::Settled { settled: 1, refused: Vec::new() },
+        Err(error) => wire::Settled { settled: 0, refused: vec![wire::RefusedLease { index: 0, error: Some(error) }] },
+    }
+}
+
+impl Shard {
+    pub(super) fn ack_with_result(&mut self, now: Millis, requester: Requester, settle: &wire::Settle, result: &Bytes) {
+        let [lease_id] = &settle.lease_ids[..] else {
+            let text = format!("a result belongs to one lease, and this ACK has {}; send one ACK for each result", settle.lease_ids.len());
+            let error = ErrorCode::InvalidArgument.with(text);
+            self.parts.metrics.refused(&error);
+            self.leader.replies.extend(settle.confirm.then(|| reply::error(requester, &error)));
+            return;
+        };
+        let outcome = self.end_with_result(now, requester, lease_id, &settle.contract, result);
+        match &outcome {
+            Ok(()) => self.parts.metrics.acked.add(1),
+            Err(error) => self.parts.metrics.refused(error),
+        }
+        if settle.confirm {
+            self.leader.replies.push(reply::frame(requester, Opcode::Settled, &settled_one(outcome)));
+        }
+    }
+
+    /// The lease with these bytes and its message, if the requester may settle it.
+    pub(super) fn message_leased_to(
+        &self,
+        requester: Requester,
+        opcode: Opcode,
+        lease_id: &Bytes,
+    ) -> Result<(LeaseId, (GroupKey, Seq)), wire::Error> {
+        let id = reply::lease_id(lease_id)?;
+        self.check_lease(requester.session, opcode, id)?;
+        Ok((id, self.leader.dispatch.leased_message(requester.session, id).map_err(|rejection| reply::refusal(&rejection))?))
+    }
+
+    fn end_with_result(
+        &mut self,
+        now: Millis,
+        requester: Requester,
+        lease_id: &Bytes,
+        contract: &[u8],
+        result: &Bytes,
+    ) -> Result<(), wire::Error> {
+        let (id, (key, _)) = self.message_leased_to(requester, Opcode::Ack, lease_id)?;
+        let queue = self.state.queue(key.queue).expect("a leased message's queue exists");
+        // A dead letter cannot become one again, and its queue keeps no records.
+        let checked = if queue.is_dlq() { Ok(0) } else { self.check_result(requester, queue, contract, result) };
+        let version = match checked {
+            Ok(version) => version,
+            Err(error) => {
+                self.parts.metrics.checked(&queue.name, &error);
+                return Err(self.reject_result(now, requester, id, error));
+            }
+        };
+        if !queue.keeps_records() && !queue.is_dlq() && self.leader.admin.losing_results.insert(queue.id) {
+            let advice = format!("qwer-q queue update {} --keep-finished 7d", queue.name);
+            tracing::warn!(queue = &*queue.name, "an ack has a result, but the queue keeps no records and so drops it; run `{advice}`");
+        }
+        let proposal = self.leader.dispatch.ack(requester.session, id).map_err(|rejection| reply::refusal(&rejection))?;
+        self.traces.acking(id);
+        self.propose_with(now, proposal, Remarks { error: "", result: Some((result.clone(), version)) });
+        Ok(())
+    }
+
+    /// Makes the dead letter, and returns what the consumer is told.
+    fn reject_result(&mut self, now: Millis, requester: Requester, id: LeaseId, error: wire::Error) -> wire::Error {
+        let text = format!("the result of the handler is wrong: {}", error.message);
+        let proposal = match self.leader.dispatch.reject_result(&self.state, now, requester.session, id, &text) {
+            Ok(proposal) => proposal,
+            Err(rejection) => return reply::refusal(&rejection),
+        };
+        let waiting = self.leader.postponed.len();
+        self.propose(now, proposal);
+        if self.leader.postponed.len() > waiting {
+            return not_written_yet();
+        }
+        wire::Error { message: format!("{text}; the message is a dead letter now"), ..error }.detail("side", "result")
+    }
+
+    /// The version of the contract that accepts a result. 0: none describes it, which only a strict queue refuses.
+    fn check_result(&self, requester: Requester, queue: &Queue, declared: &[u8], result: &[u8]) -> Result<u32, wire::Error> {
+        let name = &*queue.name;
+        if result.len() > RESULT_BYTES_MAX {
+            let text =
+                format!("it has {} bytes, at most {RESULT_BYTES_MAX} are allowed; store it elsewhere, and return where", result.len());
+            return Err(ErrorCode::MessageTooLarge.with(text).detail("bytes", result.len()).detail("limit", RESULT_BYTES_MAX));
+        }
+        let (contract, unknown) = (self.parts.registry.get(name), self.parts.policies.unknown(name));
+        let chosen = contract.as_deref().and_then(|contract| {
+            let mut versions = contract.by_fingerprint(declared).into_iter().chain(contract.active());
+            Some((contract, versions.find(|version| version.contract.result_type().is_some())?))
+        });
+        let Some((contract, version)) = chosen else {
+            let text = format!(
+                "queue `{name}` is strict and has no result type; register one: qwer-q contract register -q {name} -p FILE -m TYPE --result TYPE"
+            );
+            return if unknown == Unknown::Refuse { Err(ErrorCode::ContractRequired.with(text).detail("queue", name)) } else { Ok(0) };
+        };
+        // `now` is rounded up, as for a publish.
+        if let Some(warning) = contract.check(version, Side::Reply, result, unknown, self.clock.wall() + 1)? {
+            let session = self.sessions.get(requester.session);
+            let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
+            self.parts.metrics.note_broken_rules(Sent { queue: name, exists: true, sender }, &[(&warning, result)]);
+        }
+        Ok(version.version)
+    }
+}

@@ -1,0 +1,92 @@
+//! [`FindField`]: the value by which a queue's messages are found. It is in the field that `find_by` names, or else it is the ordering key.
+//!
+//! Whoever stores a message takes its hashes from here, and `admin/find/` verifies a candidate with the same code. A message without the
+//! field is never refused.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use qwerq_contracts::registry::QueueContract;
+use qwerq_core::stored::{self, Fields};
+use qwerq_core::{FindHashes, MessageId, Queue, record};
+use qwerq_proto::FIND_VALUE_BYTES_MAX;
+
+use super::Parts;
+
+/// The field of one queue, as it is now.
+#[derive(Debug)]
+pub(super) struct FindField(Option<(Box<str>, Arc<QueueContract>)>);
+
+impl FindField {
+    /// A queue that was created with `find_by` has no field until it has a contract.
+    pub(super) fn of(parts: &Parts, queue: &Queue) -> FindField {
+        let path = queue.options.find_by.as_str();
+        let contract = if path.is_empty() { None } else { parts.registry.get(&queue.name) };
+        FindField(contract.filter(|contract| contract.active().is_some()).map(|contract| (path.into(), contract)))
+    }
+
+    /// The same if the queue hashes its new messages. Other queues keep their old format.
+    #[inline]
+    pub(super) fn if_hashing(parts: &Parts, queue: &Queue) -> Option<FindField> {
+        (queue.keeps_records() || !queue.options.find_by.is_empty()).then(|| FindField::of(parts, queue))
+    }
+
+    /// Its path. Empty: the ordering key is the value.
+    pub(super) fn source(&self) -> &str {
+        self.0.as_ref().map_or("", |(path, _)| path)
+    }
+
+    /// What a payload has in the field if a person means `text`, such as the number of an enum's value. `None`: no payload has that.
+    pub(super) fn value_named(&self, text: &str) -> Option<String> {
+        let (path, contract) = self.0.as_ref()?;
+        contract.active()?.contract.lane_field(path).ok()?.lane_named(text).filter(|value| !value.is_empty())
+    }
+
+    /// The value in a payload that `version` has accepted. `None`: it has none.
+    fn read(&self, version: u32, payload: &[u8]) -> Option<String> {
+        let (path, contract) = self.0.as_ref()?;
+        Some(contract.field(version, path)?.value(payload)).filter(|value| !value.is_empty())
+    }
+
+    /// The value in a stored message or a record, which has these hashes.
+    pub(super) fn value_in<'a>(&self, fields: Fields<'a>, hashes: FindHashes) -> Option<Cow<'a, str>> {
+        self.0.as_ref()?;
+        match fields.find_value() {
+            "" => self.read(fields.schema_version(), fields.payload().0).map(Cow::Owned),
+            kept => hashes.are_from(self.source()).then_some(Cow::Borrowed(kept)),
+        }
+    }
+
+    /// The hashes of a new message.
+    #[inline]
+    pub(super) fn hashes(&self, id: MessageId, version: u32, payload: &[u8], ordering_key: &str) -> FindHashes {
+        FindHashes::of(id, self.source(), self.read(version, payload).as_deref().unwrap_or(ordering_key))
+    }
+
+    fn hashes_of(&self, stored: &[u8]) -> FindHashes {
+        let fields = Fields::of(stored);
+        let hashes = |id| self.hashes(MessageId(id), fields.schema_version(), fields.payload().0, fields.ordering_key());
+        fields.id().map_or(FindHashes::NONE, hashes)
+    }
+}
+
+/// The hashes of a stored form that goes into `queue`, or among its dead letters.
+pub(super) fn hashes_in(parts: &Parts, queue: &Queue, stored: &[u8]) -> FindHashes {
+    FindField::if_hashing(parts, queue).map_or(FindHashes::NONE, |field| field.hashes_of(stored))
+}
+
+/// The hashes of the record of a message that has the hashes `known`. A record that leaves out the payload gets the value itself.
+#[inline]
+pub(super) fn complete_record(parts: &Parts, queue: &Queue, known: FindHashes, message: &[u8], record: &mut Vec<u8>) -> FindHashes {
+    if message.len() <= record::PAYLOAD_BYTES_MAX && known.are_from(&queue.options.find_by) {
+        return known;
+    }
+    let (field, fields) = (FindField::of(parts, queue), Fields::of(message));
+    let payload = fields.payload().0;
+    if payload.len() > record::PAYLOAD_BYTES_MAX
+        && let Some(value) = field.read(fields.schema_version(), payload).filter(|value| value.len() <= FIND_VALUE_BYTES_MAX)
+    {
+        stored::find_value(record, &value);
+    }
+    field.hashes_of(message)
+}
