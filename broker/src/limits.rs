@@ -37,6 +37,9 @@ pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
 /// Most entries of a list in a request, unless the list has a limit of its own.
 pub(crate) const LIST_ENTRIES_MAX: usize = 65_536;
 
+/// Headers by which a message says how its parts have ended.
+pub(crate) const PARTS_HEADERS: usize = 4;
+
 /// Headers by which a dead letter says why it is one. One more may name the queue of its contract.
 pub(crate) const DEAD_LETTER_HEADERS: usize = 9;
 
@@ -67,7 +70,7 @@ const _: () = assert!(
     KEY_BYTES_MAX
         + qwerq_proto::LANE_BYTES_MAX
         + qwerq_proto::DELAY_KEY_BYTES_MAX
-        + (HEADERS_MAX + DEAD_LETTER_HEADERS + 1) * HEADER_TAGS_BYTES
+        + (HEADERS_MAX + PARTS_HEADERS + DEAD_LETTER_HEADERS + 1) * HEADER_TAGS_BYTES
         + DELIVERY_FIELDS_BYTES
         <= DELIVERY_BYTES
 );
@@ -227,7 +230,7 @@ pub const BUDGET_BYTES: RangeInclusive<u64> = 32 << 20..=256 << 20;
 pub const ALLOWANCE_BYTES: u64 = 64 << 10;
 
 /// Memory of an item of a PUBLISH besides its bytes.
-pub(crate) const ITEM_MEMORY_BYTES: u64 = 288;
+pub(crate) const ITEM_MEMORY_BYTES: u64 = 344;
 
 /// Memory of a header, or of an entry of another list, besides its bytes.
 pub const ENTRY_MEMORY_BYTES: u64 = 112;

@@ -35,4 +35,11 @@ impl Parts {
     pub fn missing(&self) -> u32 {
         self.count.saturating_sub(self.acknowledged() + self.failed())
     }
+
+    /// For people: `63 of 100 parts have ended, 2 of them failed`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let ended = format!("{} of {} parts have ended", self.count - self.missing(), self.count);
+        if self.failed() == 0 { ended } else { format!("{ended}, {} of them failed", self.failed()) }
+    }
 }

@@ -7,6 +7,7 @@
 mod envelopes;
 mod receipt;
 mod refusals;
+mod ties;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -31,6 +32,7 @@ use crate::input::time;
 use crate::output::{self, Output, progress};
 use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
+use ties::TieArgs;
 
 /// How often one reason is told in full, when many lines have it.
 const REASON_TOLD_MAX: usize = 10;
@@ -45,6 +47,9 @@ Examples:
   qwer-q publish orders '{\"id\": \"o-1\"}' --delay 10m --ttl 1h
   qwer-q publish mails '{\"to\": \"ada\"}' --lane acme --priority 9
   qwer-q publish reminders '{\"id\": \"o-1\"}' --delay 24h --delay-key o-1
+  qwer-q publish reindex '{\"id\": \"p-7\"}' --unique-key p-7
+  qwer-q publish reports '{}' --delay 1h --delay-key may --parts 100
+  qwer-q publish pages --part-of reports/may < pages.jsonl
   qwer-q publish blobs --hex 0a036f2d31
   qwer-q publish blobs --raw photo.jpg";
 
@@ -85,6 +90,8 @@ pub(crate) struct PublishArgs {
     /// Name of a delayed message. It replaces the delayed message with the same key, and `qwer-q cancel` removes it
     #[arg(long, value_name = "KEY", value_parser = parse_delay_key)]
     delay_key: Option<String>,
+    #[command(flatten)]
+    ties: TieArgs,
     /// Time after which the message expires if nobody has consumed it; it starts when the message can be delivered [default: the queue's
     /// message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -101,12 +108,23 @@ pub(crate) struct PublishArgs {
     reconnect: ReconnectArgs,
 }
 
+impl PublishArgs {
+    fn known_by(&self) -> &'static str {
+        self.ties.known_by(self.idempotency_key.is_some())
+    }
+}
+
 pub(crate) fn run(args: PublishArgs) -> Result<(), Failure> {
     broker::block_on(publish(args))
 }
 
 async fn publish(args: PublishArgs) -> Result<(), Failure> {
-    for (flag, key) in [("--key", &args.key), ("--idempotency-key", &args.idempotency_key), ("--delay-key", &args.delay_key)] {
+    for (flag, key) in [
+        ("--key", &args.key),
+        ("--idempotency-key", &args.idempotency_key),
+        ("--delay-key", &args.delay_key),
+        ("--unique-key", &args.ties.unique_key),
+    ] {
         if key.as_deref() == Some("") {
             output::note(format!("warning: {flag} is empty, so messages are published without a key"));
         }
@@ -120,6 +138,9 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
     // it would be lost or stored for all that its sender knows, only because another node leads now.
     let body = args.target.body(&args.body);
     let reads_stdin = one.is_none() && body.is_none();
+    if !reads_stdin && args.ties.lacks_index() {
+        return Err(Failure::usage("a single part needs its index").next_step("add --part N, where the first part is 0"));
+    }
     let reconnect = if reads_stdin || args.broker.is_a_list() { args.reconnect.policy() } else { Reconnect::never() };
     let client = args.broker.builder().reconnect(reconnect).connect().await?;
     let outcome = match (one, body) {
@@ -140,13 +161,13 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
 async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> Result<(), Failure> {
     let published = client
         .publisher(&args.target.queue)
-        .publish(message(args, payload))
+        .publish(message(args, payload, 0))
         .await
         .map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     let mut output = Output::stdout();
     match args.json {
         true => output.json(&receipt::object(&published, args.delay_key.is_some()))?,
-        false => output.line(words(&published))?,
+        false => output.line(words(&published, args.known_by()))?,
     }
     output.flush()?;
     // A name that was mistyped makes a queue, too.
@@ -199,11 +220,14 @@ async fn send_lines(
     publisher: &Publisher,
     args: &PublishArgs,
 ) {
+    let mut before = 0_u32;
     while let Some(Line { number, text, room }) = lines.recv().await {
         let submitted = match encoder.line(text) {
-            Ok(payload) => publisher.submit(message(args, payload)).await.map_or_else(Submitted::NotTaken, Submitted::Sent),
+            Ok(payload) => publisher.submit(message(args, payload, before)).await.map_or_else(Submitted::NotTaken, Submitted::Sent),
             Err(failure) => Submitted::Unfit(failure),
         };
+        // A line that is refused keeps its index, so that the same file with that line corrected has the same parts.
+        before = before.saturating_add(1);
         if attempts.send(Attempt { line: number, submitted, room }).await.is_err() {
             // The report has ended early, so nobody wants more.
             return;
@@ -260,7 +284,7 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
     progress.finish_and_clear();
     refusals.rest().into_iter().for_each(output::note_lines);
     if !args.json {
-        output.line(tally.words())?;
+        output.line(tally.words(args.known_by()))?;
     }
     output.flush()?;
     match (refusals.count, unknown.count) {
@@ -328,7 +352,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                         .next_step("publish less at once, or without --atomic"));
                 }
                 places.push(number);
-                messages.push(message(args, payload));
+                messages.push(message(args, payload, u32::try_from(messages.len()).expect("it was compared with the limit")));
             }
             Err(failure) => refusals.add(number, &failure).into_iter().for_each(output::note_lines),
         }
@@ -368,7 +392,7 @@ fn report_all_or_none(places: &[u64], results: Vec<Result<Published, qwerq::Erro
         }
     }
     if !args.json {
-        output.line(tally.words())?;
+        output.line(tally.words(args.known_by()))?;
     }
     output.flush()
 }
@@ -424,7 +448,8 @@ impl Encoder {
     }
 }
 
-fn message(args: &PublishArgs, payload: Vec<u8>) -> Message {
+/// The message that has so many others `before` it in the input.
+fn message(args: &PublishArgs, payload: Vec<u8>, before: u32) -> Message {
     let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),
         ordering_key: args.key.clone(),
@@ -443,7 +468,7 @@ fn message(args: &PublishArgs, payload: Vec<u8>) -> Message {
     if let Some(key) = &args.delay_key {
         options = options.delay_key(key);
     }
-    Message::new(payload).with(options)
+    Message::new(payload).with(args.ties.add_to(options, before))
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! Admission: what is refused before the journal, counting what is pending. A refusal writes nothing and changes nothing.
 
 mod delay_keys;
+mod ties;
 
 use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
 use crate::delayed::DelayedMessage;
+use crate::dispatch::UniqueKey;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::lane_counts::LaneCounts;
 use crate::options::{Mode, OnFull, QueueOptions};
@@ -14,6 +16,8 @@ use crate::queue::Queue;
 use crate::rejection::{Obstacle, Rejection};
 use crate::retries::{ClientId, Numbers, RetryKey};
 use crate::stored::key_hash;
+
+pub use ties::Holder;
 
 /// What admission examines of a message that wants in.
 #[derive(Debug, Clone, Copy)]
@@ -68,6 +72,7 @@ struct PendingQueue {
     /// The keys that clients make by themselves.
     retries: FxHashMap<ClientId, Numbers<MessageId>>,
     delay_keys: delay_keys::PendingDelayKeys,
+    unique_keys: FxHashMap<UniqueKey, MessageId>,
 }
 
 impl PendingQueue {
@@ -120,6 +125,17 @@ impl Pending {
         }
         add(&self.queues);
         (messages.saturating_sub(freed_messages), bytes.saturating_sub(freed_bytes))
+    }
+
+    /// Notes the unique key of an admitted message.
+    pub fn add_unique(&mut self, queue: QueueId, key: UniqueKey, id: MessageId) {
+        self.queues.entry(queue).or_default().unique_keys.insert(key, id);
+    }
+
+    /// The pending message that has a unique key.
+    #[must_use]
+    pub fn unique(&self, queue: QueueId, key: UniqueKey) -> Option<MessageId> {
+        self.of(queue).find_map(|pending| pending.unique_keys.get(&key).copied())
     }
 
     /// Counts an admitted message.

@@ -2,7 +2,7 @@
 //!
 //! A message takes only the bytes of the properties that it has (`delayed/packed.rs`). The rules of delay keys are in `state/delays.rs`.
 
-mod packed;
+pub(crate) mod packed;
 
 use std::collections::BTreeMap;
 
@@ -122,6 +122,12 @@ impl Delayed {
     #[must_use]
     pub fn get(&self, key: DelayedKey) -> Option<DelayedMessage> {
         Some(DelayedMessage::unpack(self.messages.get(key)?).0)
+    }
+
+    /// The delay key that one of them was published with. Empty: none.
+    #[must_use]
+    pub fn delay_key(&self, key: DelayedKey) -> &str {
+        self.messages.get(key).map_or("", |bytes| DelayedMessage::unpack(bytes).1)
     }
 
     /// The message that holds a delay key at `now`. One that is due holds none, even before it is moved.

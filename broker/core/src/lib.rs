@@ -43,9 +43,10 @@ mod seen_clients;
 mod state;
 pub mod stored;
 mod stored_leases;
+mod tie;
 mod wall_clock;
 
-pub use admit::{Admission, NewMessage, Pending};
+pub use admit::{Admission, Holder, NewMessage, Pending};
 pub use audit::Audited;
 pub use calls::{CallId, Caller, Calls};
 pub use codec::DecodeError;
@@ -71,3 +72,4 @@ pub use schema::{SchemaFile, SchemaRecord, Schemas};
 pub use seen_clients::ClientKey;
 pub use state::{Changes, Space, State};
 pub use stored_leases::StoredLease;
+pub use tie::{NewTie, Part, PartTally, Set, Tie, Ties};

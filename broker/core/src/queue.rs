@@ -16,6 +16,7 @@ use crate::messages::Messages;
 use crate::options::{OnFailure, QueueOptions};
 use crate::retries::{Retries, RetryKey};
 use crate::schema::Schemas;
+use crate::tie::Ties;
 
 const VERSION: u8 = 1;
 
@@ -153,6 +154,7 @@ pub struct Queue {
     /// The number that the next delayed message gets.
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
+    pub(crate) ties: Ties,
     /// Each addition or removal of a message, delayed or not, must update it.
     pub(crate) stored_lanes: LaneCounts,
     pub(crate) groups: BTreeMap<GroupId, Group>,
@@ -174,6 +176,7 @@ impl Queue {
             messages: Messages::default(),
             next_delayed: 0,
             delayed: Delayed::default(),
+            ties: Ties::default(),
             stored_lanes: LaneCounts::default(),
             groups: BTreeMap::new(),
             group_names: BTreeMap::new(),
@@ -200,6 +203,12 @@ impl Queue {
     #[must_use]
     pub fn delayed(&self) -> &Delayed {
         &self.delayed
+    }
+
+    /// What binds its messages to others.
+    #[must_use]
+    pub fn ties(&self) -> &Ties {
+        &self.ties
     }
 
     /// The number that the next delayed message gets.

@@ -19,6 +19,7 @@
 //! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
 //! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
 //! | `Q` queue `11` name | the progress of a schedule: its last time, its last run, its counts |
+//! | `Q` queue `12` due number | a tie of a message: its latest time, its set of parts, or the set that it is a part of; due 0: by position |
 //! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
@@ -43,6 +44,7 @@ use crate::schedule;
 use crate::schema::{SchemaFile, SchemaRecord};
 use crate::seen_clients;
 use crate::state::State;
+use crate::tie::Tie;
 use crate::wall_clock::WallClock;
 
 const VERSION: u8 = 1;
@@ -71,6 +73,7 @@ stored_kinds! {
         Controls = 7, since FLOW_CONTROL;
         Schedule = 10, since FLOW_CONTROL;
         ScheduleProgress = 11, since FLOW_CONTROL;
+        Tie = 12, since V0_1_1;
         SchemaMarks = 30, since FIRST;
     }
 }
@@ -227,6 +230,22 @@ pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
 
 pub(crate) fn delayed_through(queue: &Queue, last: DelayedKey) -> RowChange {
     RowChange::DeleteRange { keys: Box::new(delayed_key(queue.id, DelayedKey::FIRST)..=delayed_key(queue.id, last)) }
+}
+
+fn tie_key(id: QueueId, place: DelayedKey) -> Vec<u8> {
+    [&queue_key(id, QueueRow::Tie)[..], &place.due.to_be_bytes(), &place.number.to_be_bytes()].concat()
+}
+
+pub(crate) fn tie(queue: &Queue, place: DelayedKey) -> RowChange {
+    let key = tie_key(queue.id, place);
+    match queue.ties.row(place) {
+        Some(row) => RowChange::Put { key, value: row.to_vec() },
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn ties_between(id: QueueId, first: DelayedKey, last: DelayedKey) -> RowChange {
+    RowChange::DeleteRange { keys: Box::new(tie_key(id, first)..=tie_key(id, last)) }
 }
 
 pub(crate) fn schedule(state: &State, of: &schedule::Key) -> RowChange {
@@ -390,6 +409,7 @@ impl State {
             self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes(0));
         }
         self.dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id))).collect();
+        self.completed = self.all_completed().collect();
         self.check_invariants();
     }
 }
@@ -414,6 +434,10 @@ fn load_part(queue: &mut Queue, part: QueueRow, at: &mut Decoder<'_>, from: &mut
             from.version("delayed message version", VERSION)?;
             let key = DelayedKey { due: u64::from_be_bytes(at.array()?), number: u64::from_be_bytes(at.array()?) };
             queue.delayed.decode(key, from)?;
+        }
+        QueueRow::Tie => {
+            let place = DelayedKey { due: u64::from_be_bytes(at.array()?), number: u64::from_be_bytes(at.array()?) };
+            queue.ties.put(place, &Tie::from_row(from)?);
         }
         QueueRow::Retries => queue.retries.decode(at.array()?, from)?,
         QueueRow::Controls => {

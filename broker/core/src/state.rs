@@ -10,6 +10,7 @@ mod endings;
 mod filters;
 mod leases;
 mod moves;
+mod parts;
 mod records;
 mod repair;
 mod schedules;
@@ -60,6 +61,8 @@ pub struct State {
     pub(crate) schedules: Schedules,
     /// When each queue's first delayed message falls due; follows from the queues.
     pub(crate) dues: BTreeSet<(Millis, QueueId)>,
+    /// The queues with a message whose parts have all ended; follows from the queues.
+    pub(crate) completed: BTreeSet<QueueId>,
     /// The name of each named dead letter queue with that of a queue that names it; follows from the queues.
     dead_letter_sources: BTreeSet<(Arc<str>, Arc<str>)>,
     dirty: Dirty,
@@ -84,6 +87,7 @@ struct Dirty {
     delayed: BTreeSet<(QueueId, DelayedKey)>,
     /// A queue's rows of delayed messages up to this one are gone. Messages that came since then are in `delayed`.
     delayed_through: BTreeMap<QueueId, DelayedKey>,
+    ties: BTreeSet<(QueueId, DelayedKey)>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
     /// Removed messages that had a sequence. Their chunks have changed, too.
     gone: RemovedSeqs,
@@ -219,12 +223,13 @@ impl State {
     /// When the next delayed message falls due.
     #[must_use]
     pub fn next_due(&self) -> Option<Millis> {
-        self.dues.first().map(|(at, _)| *at)
+        if self.completed.is_empty() { self.dues.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
     /// The queues in which something is due at `now`.
     pub fn due_queues(&self, now: Millis) -> impl Iterator<Item = &Queue> {
-        self.dues.iter().take_while(move |(at, _)| *at <= now).map(|(_, id)| &self.queues[id])
+        let by_time = self.dues.iter().take_while(move |(at, _)| *at <= now).map(|(_, id)| id).filter(|id| !self.completed.contains(id));
+        by_time.chain(&self.completed).map(|id| &self.queues[id])
     }
 
     /// A descriptor file by content.
@@ -328,7 +333,7 @@ impl State {
     fn publish(&mut self, now: Millis, publish: Publish) -> Applied {
         self.uses_items(&publish.items);
         let id = publish.queue;
-        let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
+        let Some(mut queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let (first, first_delayed) = (queue.next_seq, queue.next_delayed);
         let due_before = queue.delayed.first();
         let (mut expiry, mut replaced, mut client) = (None, Vec::new(), None);
@@ -343,6 +348,11 @@ impl State {
                 self.dirty.delayed.insert((id, queue.delay(item)));
                 None
             };
+            if let Some(tie) = &item.tie {
+                let place = DelayedKey { due: item.due, number: seq.unwrap_or_else(|| queue.next_delayed - 1) };
+                self.tie(now, id, place, tie);
+                queue = self.queues.get_mut(&id).expect("it was just used");
+            }
             if let Some(ItemKey::Retry(key, message)) = &item.dedup {
                 queue.retries.record(key, now, *message, seq);
                 if client.replace(key.client) != Some(key.client) {
@@ -492,6 +502,7 @@ impl State {
         self.delete_records(id);
         // `take_changes` skips its other dirty rows.
         self.dirty.dropped.push(id);
+        self.completed.remove(&id);
         if let Some(first) = queue.delayed.first() {
             self.dues.remove(&(first.due, id));
         }
@@ -620,6 +631,8 @@ impl State {
             self.seen_clients.take_rows().into_iter().chain(self.audit.take_rows()).map(|(pseudo_hash, row)| row::noted(&pseudo_hash, row)),
         );
         rows.extend(dirty.dropped.iter().map(|id| row::dropped(*id)));
+        let gone = dirty.gone.ranges();
+        self.untie_removed(&gone, &mut rows);
         rows.extend(dirty.tokens.iter().map(|name| row::token(name, self.tokens.get(name))));
         let queue = |id| self.queues.get(&id);
         rows.extend(dirty.queues.into_iter().filter_map(queue).map(row::queue));
@@ -637,8 +650,9 @@ impl State {
         }
         rows.extend(dirty.delayed_through.into_iter().filter_map(|(id, key)| Some(row::delayed_through(queue(id)?, key))));
         rows.extend(dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))));
+        rows.extend(dirty.ties.into_iter().filter_map(|(id, place)| Some(row::tie(queue(id)?, place))));
         let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| set.iter().map(|range| (id, space, range)).collect::<Vec<_>>();
-        let live = dirty.gone.ranges().into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
+        let live = gone.into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
         let removed = live.chain(dirty.removed.into_iter().flat_map(ranges)).filter(|(id, ..)| queue(*id).is_some()).collect();
         Changes { rows, removed, dropped: dirty.dropped }
     }
@@ -655,11 +669,15 @@ impl State {
         self.check_records();
         let first_dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)));
         assert_eq!(self.dues, first_dues.collect(), "the queues' first delayed messages are listed");
+        assert_eq!(self.completed, self.all_completed().collect(), "the queues with a complete set are listed");
         assert_eq!(self.dead_letter_sources, self.all_dead_letter_sources(), "the queues that name a dead letter queue are listed");
     }
 
     /// The first delayed message of a queue may be another one than `before`.
     fn reschedule_due(&mut self, id: QueueId, before: Option<DelayedKey>) {
+        if self.completed.contains(&id) && self.queues.get(&id).is_none_or(|queue| queue.ties.complete().is_empty()) {
+            self.completed.remove(&id);
+        }
         let after = self.queues.get(&id).and_then(|queue| queue.delayed.first());
         if before.map(|first| first.due) == after.map(|first| first.due) {
             return;

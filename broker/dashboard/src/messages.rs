@@ -40,6 +40,8 @@ const AFTER_SNOOZED: &str = "snoozed-";
 struct Found {
     message: wire::Delivered,
     due_at_ms: u64,
+    /// How many of its parts have ended, if it waits for some.
+    parts: Option<String>,
     /// Where it stands in the group that has begun it.
     begun: Option<wire::MessageState>,
     /// How it has ended.
@@ -94,6 +96,7 @@ impl Step {
 }
 
 struct Row {
+    parts: Option<String>,
     /// It is unique on the page, and stays the same while the message is in the list.
     id: String,
     message: MessageView,
@@ -140,11 +143,11 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State,
     let renews = is_first && progress.is_none() && !matches!(state, State::Stored | State::Finished) && bytes <= RENEWED_BYTES_MAX;
     let is_empty = step.found.is_empty() && step.next.is_none() && progress.as_ref().is_none_or(|progress| progress.unevaluated == 0);
     let (mut contracts, mut rows) = (PageContracts::of(&head.name), Vec::new());
-    for Found { message, due_at_ms, begun, record } in step.found {
+    for Found { message, due_at_ms, parts, begun, record } in step.found {
         if let Some(record) = record {
             let id = format!("record-{}", record.record());
             let (message, ended) = timeline::view(visit, &mut contracts, &head.name, record).await;
-            rows.push(Row { id, message, due: Time::default(), begun: None, ended: Some(ended) });
+            rows.push(Row { id, message, parts, due: Time::default(), begun: None, ended: Some(ended) });
             continue;
         }
         let message = contracts.view(visit, message).await;
@@ -153,7 +156,14 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State,
             None if state == State::Delayed => format!("delayed-{}-{due_at_ms}", message.id),
             None => format!("message-{}", message.seq),
         };
-        rows.push(Row { id, message, due: Time::short(due_at_ms), begun: begun.map(|begun| attempts::view(head, begun)), ended: None });
+        rows.push(Row {
+            id,
+            message,
+            parts,
+            due: Time::short(due_at_ms),
+            begun: begun.map(|begun| attempts::view(head, begun)),
+            ended: None,
+        });
     }
     let may_cancel = visit.caller().who.may(Right::Publish, &head.name);
     let advice = (state == State::Finished && listing.queue.records.is_none()).then(|| Findings::advice(&head.name));
@@ -182,7 +192,11 @@ pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<
     let mut step = Step { previous: (!request.after.is_empty()).then(String::new), ..Step::default() };
     loop {
         let page = visit.ask(op::PeekDelayed, &request).await?;
-        let found = |stored: wire::StoredMessage| Found { due_at_ms: stored.due_at_ms(), ..stored.message.unwrap_or_default().into() };
+        let found = |stored: wire::StoredMessage| Found {
+            due_at_ms: stored.due_at_ms(),
+            parts: stored.parts.as_ref().map(wire::Parts::summary),
+            ..stored.message.unwrap_or_default().into()
+        };
         step.add(visit, &request.queue, search.as_ref(), page.messages.into_iter().map(found).collect()).await;
         step.next = (!page.next.is_empty()).then(|| format!("after={}", encoded(&page.next)));
         if step.next.is_none() || step.is_full() {

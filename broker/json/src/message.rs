@@ -15,7 +15,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::non_empty;
-use crate::{NestedError, ProblemBody};
+use crate::{NestedError, Part, Parts, ProblemBody};
 
 /// A stored message, or a delivery of one.
 #[derive(Debug, Serialize, ToSchema)]
@@ -127,6 +127,16 @@ pub struct DelayedMessage {
     /// When it becomes due.
     #[schema(format = DateTime)]
     pub due_at: String,
+    /// By its `max_delay_ms`: neither it nor a message that replaces it is due later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime)]
+    pub latest_due_at: Option<String>,
+    /// The parts that it waits for. It is due when all have ended, or else at `due_at`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Parts>,
+    /// The message that waits for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<Part>,
     /// Its ordering key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordering_key: Option<String>,
@@ -150,11 +160,29 @@ pub struct DelayedMessage {
 impl DelayedMessage {
     /// `descriptor` is its type, if it has a contract.
     #[must_use]
-    pub fn new(queue: &str, message: &wire::Delivered, due_at_ms: u64, descriptor: Option<&MessageDescriptor>) -> DelayedMessage {
+    pub fn new(queue: &str, stored: wire::StoredMessage, descriptor: Option<&MessageDescriptor>) -> DelayedMessage {
+        let (due_at_ms, message) = (stored.due_at_ms(), &stored.message.unwrap_or_default());
+        let (parts, part) = (stored.parts.as_ref().map(Parts::from), stored.part.as_ref().map(Part::from));
+        let latest_due_at = stored.latest_due_at_ms.map(format_ms);
         let Message { id, queue, headers, published_at, ordering_key, lane, priority, delay_key, schema_version, .. } =
             Message::head(queue, message);
         let (due_at, payload) = (format_ms(due_at_ms), Payload::new(&message.payload, descriptor));
-        DelayedMessage { id, queue, headers, published_at, due_at, ordering_key, lane, priority, delay_key, schema_version, payload }
+        DelayedMessage {
+            id,
+            queue,
+            headers,
+            published_at,
+            due_at,
+            latest_due_at,
+            parts,
+            part,
+            ordering_key,
+            lane,
+            priority,
+            delay_key,
+            schema_version,
+            payload,
+        }
     }
 }
 
@@ -210,11 +238,14 @@ pub struct Published {
     pub id: String,
     /// Its position; none while it is delayed.
     pub seq: Option<u64>,
-    /// The idempotency key was seen before: id and position are the first message's.
+    /// The idempotency key, the unique key or the set of parts was known: id and position are the first message's.
     pub duplicate: bool,
     /// Of a message with a `delay_key`: it has replaced a delayed message. Absent: it has not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced: Option<bool>,
+    /// Of a part: it is stored, but its message no longer waits. Absent: it is not late.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub late: Option<bool>,
     /// The durability of the write: `fsync`, `interval` or `none`.
     #[schema(example = "fsync")]
     pub durability: &'static str,

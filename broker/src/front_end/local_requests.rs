@@ -114,7 +114,9 @@ impl LocalSession {
         publish: wire::Publish,
         violations: Vec<(usize, wire::Error)>,
     ) -> Result<wire::PublishAck, wire::Error> {
-        let requester = self.permit(Opcode::Publish, local::claim(Right::Publish, &publish.queue))?;
+        let mut claim = local::claim(Right::Publish, &publish.queue);
+        claim.items = &publish.items;
+        let requester = self.permit(Opcode::Publish, claim)?;
         let (items, bytes) = (publish.items.len(), publish.encoded_len());
         check_count("messages", items, qwerq_proto::PUBLISH_ITEMS_MAX)?;
         if bytes > MESSAGE_BYTES_MAX as usize || publish.items.iter().any(|item| item.attachment.len() > ATTACHMENT_BYTES_MAX) {

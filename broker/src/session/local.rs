@@ -111,7 +111,7 @@ impl LocalRequest {
 
 /// The claim of a right for a whole queue.
 pub(crate) fn claim(right: Right, queue: &str) -> Claim<'_> {
-    Claim { need: Need::Right(right), queue, group: None, besides: None, subscription: None, action: None }
+    Claim { need: Need::Right(right), queue, group: None, besides: None, items: &[], subscription: None, action: None }
 }
 
 /// The claim of a consumer.

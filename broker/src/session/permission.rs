@@ -52,6 +52,8 @@ pub struct Claim<'a> {
     pub(super) group: Option<&'a str>,
     /// Another queue that it touches, and the right that this needs.
     pub(super) besides: Option<(Right, &'a str)>,
+    /// The items that it publishes. A part among them needs `publish` for the queue of its waiting message too.
+    pub(crate) items: &'a [wire::PublishItem],
     /// The subscription that it names, which its refusal names too.
     pub(super) subscription: Option<u32>,
     /// Its name in the audit trail, if that is not the one of its opcode.
@@ -69,7 +71,7 @@ impl Caller {
         Ok(Requester { session, request_id, _permitted: Permitted })
     }
 
-    fn demand(&self, Claim { need, queue, group, besides, .. }: Claim<'_>) -> Result<(), wire::Error> {
+    fn demand(&self, Claim { need, queue, group, besides, items, .. }: Claim<'_>) -> Result<(), wire::Error> {
         match need {
             Need::Right(Right::Consume) if group.is_some() => self.who.demand_group(queue, group)?,
             Need::Right(right) => self.who.demand(right, queue)?,
@@ -78,6 +80,9 @@ impl Caller {
             Need::Outcome => self.who.demand(Right::Publish, queue)?,
             Need::Known if !queue.is_empty() => self.who.demand_any(queue)?,
             Need::Nothing | Need::Seen(_) | Need::Known => {}
+        }
+        for part in items.iter().filter_map(|item| item.part.as_ref()).filter(|part| !part.queue.is_empty()) {
+            self.who.demand(Right::Publish, &part.queue)?;
         }
         match besides {
             Some((right, queue)) => self.who.demand(right, queue),

@@ -30,7 +30,7 @@ pub struct Encoded<M> {
 macro_rules! claim {
     ($message:ident, $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)?) => {{
         let _ = $message;
-        let claim = Claim { need: Need::$need $((Right::$right))?, queue: "", group: None, besides: None, subscription: None, action: None };
+        let claim = Claim { need: Need::$need $((Right::$right))?, queue: "", group: None, besides: None, items: &[], subscription: None, action: None };
         $(let claim = Claim { queue: &$message.$queue, ..claim };)?
         $(let claim = $also($message, claim);)?
         claim
@@ -195,7 +195,8 @@ pub(super) fn named_or_default(group: &str) -> &str {
 
 /// An attachment names the sender and has the body that SQS consumers get, and no contract checks it. So it needs `manage` too.
 fn with_attachments<'a>(publish: &'a wire::Publish, claim: Claim<'a>) -> Claim<'a> {
-    Claim { besides: publish.items.iter().any(|item| !item.attachment.is_empty()).then_some((Right::Manage, claim.queue)), ..claim }
+    let besides = publish.items.iter().any(|item| !item.attachment.is_empty()).then_some((Right::Manage, claim.queue));
+    Claim { besides, items: &publish.items, ..claim }
 }
 
 /// A schedule publishes, so whoever changes one needs `publish` too.

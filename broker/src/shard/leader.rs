@@ -20,6 +20,7 @@ use super::filters::Filters;
 use super::jobs::Jobs;
 use super::listing::dump::Dumps;
 use super::publish::rules::RuleTime;
+use super::publish::ties::Unique;
 use super::storage::backup::Backups;
 use super::waiting::Waiting;
 use crate::config::Commits;
@@ -29,6 +30,7 @@ pub(super) struct Leader {
     pub(super) dispatch: Dispatch,
     pub(super) agenda: Agenda,
     pub(super) pending: Pending,
+    pub(super) unique: Unique,
     pub(super) pipeline: Pipeline,
     pub(super) replies: Vec<Reply>,
     /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
@@ -58,6 +60,7 @@ impl Leader {
             dispatch: Dispatch::new(&State::default(), 0),
             agenda: Agenda::default(),
             pending: Pending::default(),
+            unique: Unique::default(),
             pipeline: Pipeline::new(commits),
             replies: Vec::new(),
             first_seqs: Vec::new(),

@@ -44,8 +44,8 @@ pub(super) struct ShowArgs {
 struct Shown {
     /// The message as JSON.
     line: String,
-    /// When it is due, if it is delayed.
-    due_at: Option<String>,
+    /// What it waits for, if it is delayed.
+    delay: Option<String>,
     groups: Vec<MessageState>,
     dead_letters: Vec<Letter>,
     records: Vec<(wire::Tracked, TrackedMessage)>,
@@ -53,7 +53,7 @@ struct Shown {
 
 pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
     let (client, mut output) = (args.broker.connect().await?, Output::stdout());
-    let Shown { line, due_at, groups, dead_letters, records } = match &args.delay_key {
+    let Shown { line, delay, groups, dead_letters, records } = match &args.delay_key {
         Some(key) => by_delay_key(&client, &args.name.target, key).await?,
         None => find(&client, &args.name).await?,
     };
@@ -68,7 +68,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         return output.flush();
     }
     output.line(&line)?;
-    for sentence in due_at.map(|at| format!("delayed, due at {at}")).into_iter().chain(dead_letters.iter().map(view::dead_sentence)) {
+    for sentence in delay.into_iter().chain(dead_letters.iter().map(view::dead_sentence)) {
         output.line("")?;
         output.line(sentence)?;
     }
@@ -106,7 +106,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
             let dead = if is_settled { dead_letters(client, target, Some(message.id), Some(message.seq)).await? } else { Vec::new() };
             let line = lines.peeked_line(client, &target.queue, &message).await?;
             let records = if is_settled { records(client, target, Some(message.id), Some(message.seq)).await? } else { Vec::new() };
-            return Ok(Shown { line, due_at: None, groups: states, dead_letters: dead.iter().map(DeadLetter::letter).collect(), records });
+            return Ok(Shown { line, delay: None, groups: states, dead_letters: dead.iter().map(DeadLetter::letter).collect(), records });
         }
         Err(error) if matches!(error.code(), Some(ErrorCode::MessageNotFound | ErrorCode::Unsupported)) => error,
         Err(error) => return explained(Err(error), client, target).await,
@@ -242,5 +242,5 @@ async fn by_delay_key(client: &Client, target: &QueueAndGroupArgs, key: &str) ->
 
 async fn shown_delayed(client: &Client, queue: &str, delayed: &StoredMessage) -> Result<Shown, Failure> {
     let line = MessageLines::default().delayed_line(client, queue, delayed).await?;
-    Ok(Shown { line, due_at: delayed.due_at.map(time::format), ..Shown::default() })
+    Ok(Shown { line, delay: view::delayed_sentence(delayed), ..Shown::default() })
 }

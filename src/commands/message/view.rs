@@ -1,6 +1,6 @@
 //! The states of messages for people: tables and sentences.
 
-use qwerq::{FailedAttempt, MessageState};
+use qwerq::{FailedAttempt, MessageState, StoredMessage};
 use qwerq_broker::quantity;
 use qwerq_json::{DelayedMessage, Event, Letter, Progress, cause_of, id_text};
 use qwerq_proto::wire::Tracked;
@@ -74,9 +74,14 @@ pub(super) fn waiting_table(states: &[MessageState]) -> Table {
 
 pub(super) fn delayed_table(messages: Vec<DelayedMessage>) -> Table {
     let ways = [("KEY", Way::KeepStart(12)), ("DELAY KEY", Way::KeepStart(12))];
-    let mut table = Table::new(&["ID", "DUE AT", "DELAY KEY", "KEY"]).giving_way(&ways);
-    for DelayedMessage { id, due_at, delay_key, ordering_key, .. } in messages {
-        table.row(vec![id, due_at, cell(&delay_key.unwrap_or_default()), cell(&ordering_key.unwrap_or_default())]);
+    let has_parts = messages.iter().any(|message| message.parts.is_some());
+    let heads: &[_] = if has_parts { &["ID", "DUE AT", "DELAY KEY", "KEY", "PARTS ENDED"] } else { &["ID", "DUE AT", "DELAY KEY", "KEY"] };
+    let mut table = Table::new(heads).giving_way(&ways);
+    for DelayedMessage { id, due_at, delay_key, ordering_key, parts, .. } in messages {
+        let mut row = vec![id, due_at, cell(&delay_key.unwrap_or_default()), cell(&ordering_key.unwrap_or_default())];
+        let ended = parts.map(|parts| format!("{} of {}", parts.count - parts.missing, parts.count));
+        row.extend(has_parts.then(|| cell(&ended.unwrap_or_default())));
+        table.row(row);
     }
     table
 }
@@ -106,6 +111,16 @@ pub(super) fn finished_table(records: &[Tracked]) -> Table {
 pub(super) fn finished_sentence(record: &Tracked) -> String {
     let group = given(&record.group).map(|group| format!("group {group}: ")).unwrap_or_default();
     format!("{group}finished at {} UTC: {}", time::to_the_second(record.ended_at_ms()), Event::last(record).text)
+}
+
+/// What a delayed message waits for.
+pub(super) fn delayed_sentence(delayed: &StoredMessage) -> Option<String> {
+    let due_at = time::format(delayed.due_at?);
+    Some(match (&delayed.parts, delayed.latest_due_at) {
+        (Some(parts), _) => format!("delayed: {}; due when all have ended, or at {due_at}", parts.summary()),
+        (None, Some(latest)) => format!("delayed, due at {due_at}; a replacement is due at {} at the latest", time::format(latest)),
+        (None, None) => format!("delayed, due at {due_at}"),
+    })
 }
 
 /// `group billing: dead since TIME (rejected): no such customer`.

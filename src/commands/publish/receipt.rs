@@ -12,14 +12,15 @@ pub(crate) fn object(published: &Published, has_delay_key: bool) -> json::Publis
         seq: published.seq,
         duplicate: published.duplicate,
         replaced: has_delay_key.then_some(published.replaced),
+        late: published.late.then_some(true),
         durability: durability_word(published.durability),
         version: Some(published.schema_version).filter(|version| *version > 0),
         dead_lettered: published.dead_lettered.as_ref().map(|violation| NestedError::Text(violation.message.clone())),
     }
 }
 
-/// One message for people.
-pub(crate) fn words(published: &Published) -> String {
+/// One message for people. `known_by` says what makes a duplicate.
+pub(crate) fn words(published: &Published, known_by: &str) -> String {
     let durability = durability_word(published.durability);
     if let Some(violation) = &published.dead_lettered {
         return format!("{} went to the dead letter queue ({durability}): {}", published.id, violation.message);
@@ -29,7 +30,7 @@ pub(crate) fn words(published: &Published) -> String {
         None => "delayed".to_owned(),
     };
     match published.duplicate {
-        true => format!("{} was published before ({place}, {durability}): the idempotency key is known", published.id),
+        true => format!("{} was published before ({place}, {durability}): {known_by} is known", published.id),
         false if published.replaced => {
             format!("published {} ({place}, {durability}); it replaced the message with the same delay key", published.id)
         }
@@ -55,11 +56,11 @@ impl Tally {
         self.dead_lettered += u64::from(published.dead_lettered.is_some());
     }
 
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn words(&self, known_by: &str) -> String {
         let noun = if self.published == 1 { "message" } else { "messages" };
         let mut words = format!("published {} {noun}", self.published);
         for (count, what) in [
-            (self.duplicates, "known by the idempotency key"),
+            (self.duplicates, format!("known by {known_by}").as_str()),
             (self.replaced, "in place of a delayed message"),
             (self.dead_lettered, "to the dead letter queue"),
         ] {
@@ -82,7 +83,7 @@ mod tests {
             (3, 1, 0, "published 3 messages, 1 of them known by the idempotency key"),
             (9, 2, 3, "published 9 messages, 2 of them known by the idempotency key, 3 of them to the dead letter queue"),
         ] {
-            assert_eq!(Tally { published, duplicates, replaced: 0, dead_lettered }.words(), words);
+            assert_eq!(Tally { published, duplicates, replaced: 0, dead_lettered }.words("the idempotency key"), words);
         }
     }
 }

@@ -1,8 +1,10 @@
 //! `qwer-q queue dump`: the messages of a queue to stdout, page by page. `dump_file.rs` has the format, and `load.rs` reads it.
 
+use std::collections::HashSet;
+
 use clap::Args;
 use indicatif::ProgressBar;
-use qwerq::{Client, ErrorCode, QueueInfo, StoredPage};
+use qwerq::{Client, ErrorCode, QueueInfo, StoredMessage, StoredPage};
 use serde::Serialize;
 
 use super::dump_file::{End, Entry, Head, put_line};
@@ -67,13 +69,10 @@ struct DumpFile {
 impl DumpFile {
     async fn copy(&mut self, client: &Client, queue: &str, group: Option<&str>, mut page: StoredPage) -> Result<Vec<String>, Failure> {
         write_line(&Head::new(queue, Vec::new())).await?;
+        let mut sets = Sets::default();
         loop {
-            self.add(
-                page.messages
-                    .into_iter()
-                    .map(|stored| Entry::new(stored.message, stored.due_at, stored.expires_at).with_attachment(&stored.attachment)),
-            )
-            .await?;
+            let messages = sets.in_order(client, queue, page.messages).await.map_err(|error| cut(error, queue))?;
+            self.add(messages.into_iter().map(Entry::of_stored)).await?;
             let Some(next) = page.next else { break };
             page = client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
         }
@@ -114,6 +113,43 @@ impl DumpFile {
         }
         self.progress.set_position(self.count);
         write(text).await
+    }
+}
+
+/// The messages of the dumped queue that wait for parts in the same queue, by id and delay key. A load binds a part only to a message that
+/// is there, so the dump has such a message before its first part.
+#[derive(Default)]
+struct Sets {
+    /// Those that the dump has, or that a part has named.
+    known: HashSet<(Vec<u8>, String)>,
+    /// Those that it has before their turn.
+    early: HashSet<(Vec<u8>, String)>,
+}
+
+impl Sets {
+    /// The messages of a page, with those that wait for them, and without those that the dump has already.
+    async fn in_order(&mut self, client: &Client, queue: &str, page: Vec<StoredMessage>) -> Result<Vec<StoredMessage>, qwerq::Error> {
+        let name = |stored: &StoredMessage| (stored.message.id.as_bytes().to_vec(), stored.message.delay_key.clone().unwrap_or_default());
+        let mut ordered = Vec::with_capacity(page.len());
+        for stored in page {
+            if stored.due_at.is_some() && self.early.remove(&name(&stored)) {
+                continue;
+            }
+            self.known.extend(stored.parts.is_some().then(|| name(&stored)));
+            let at = ordered.len();
+            ordered.push(stored);
+            // A waiting message may be a part too.
+            while let Some(part) = ordered[at].part.as_ref().filter(|part| part.queue.is_empty()) {
+                let named = (part.id.to_vec(), part.delay_key.clone());
+                if !self.known.insert(named.clone()) {
+                    break;
+                }
+                let Some(waiting) = client.peek_delay_key(queue, &named.1).await?.filter(|waiting| name(waiting) == named) else { break };
+                self.early.insert(named);
+                ordered.insert(at, waiting);
+            }
+        }
+        Ok(ordered)
     }
 }
 

@@ -8,11 +8,12 @@ use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use qwerq::{Message, Peeked, PublishOptions};
+use qwerq::{Message, Peeked, PublishOptions, StoredMessage};
 use qwerq_proto::{PRIORITY_DEFAULT, excerpt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::dump_ties::{self, DumpedPart, DumpedParts};
 use crate::failure::Failure;
 use crate::input::time;
 
@@ -70,6 +71,12 @@ pub(super) struct Entry {
     due_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    latest_due_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parts: Option<DumpedParts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    part: Option<DumpedPart>,
     payload_base64: String,
 }
 
@@ -77,6 +84,7 @@ pub(super) struct Entry {
 pub(super) struct Dumped {
     pub(super) message: Message,
     pub(super) expires_at: Option<SystemTime>,
+    pub(super) latest_due_at: Option<SystemTime>,
     /// What the SQS port keeps beside the message.
     pub(super) attachment: Option<Vec<u8>>,
 }
@@ -93,11 +101,23 @@ impl Entry {
             delay_key: message.delay_key,
             due_at: due_at.map(time::format),
             expires_at: expires_at.map(time::format),
+            latest_due_at: None,
+            parts: None,
+            part: None,
             payload_base64: BASE64.encode(&message.payload),
         }
     }
 
-    pub(super) fn with_attachment(mut self, attachment: &[u8]) -> Entry {
+    pub(super) fn of_stored(stored: StoredMessage) -> Entry {
+        Entry {
+            latest_due_at: stored.latest_due_at.map(time::format),
+            parts: stored.parts.map(DumpedParts::new),
+            part: stored.part.map(DumpedPart::new),
+            ..Entry::new(stored.message, stored.due_at, stored.expires_at).with_attachment(&stored.attachment)
+        }
+    }
+
+    fn with_attachment(mut self, attachment: &[u8]) -> Entry {
         self.headers.extend((!attachment.is_empty()).then(|| (ATTACHMENT_HEADER.to_owned(), BASE64.encode(attachment))));
         self
     }
@@ -108,11 +128,14 @@ impl Entry {
             self.headers.iter().position(|(name, _)| name == ATTACHMENT_HEADER).map(|at| BASE64.decode(self.headers.remove(at).1));
         let attachment = attachment.transpose().map_err(|error| format!("{ATTACHMENT_HEADER}: {error}"))?;
         let at = |text: Option<String>| text.map(|text| time::parse(&text)).transpose();
+        let ended = dump_ties::take_headers(&mut self.headers)?;
+        // A message whose parts have ended during the dump is listed with its deadline.
+        let due_at = self.due_at.filter(|_| ended.is_none());
         let mut options = PublishOptions {
             id: Some(self.id.parse().map_err(|error| format!("id: {error}"))?),
             headers: self.headers.into_iter().filter(|(name, _)| keeps(name)).collect(),
             ordering_key: self.ordering_key,
-            deliver_at: at(self.due_at)?,
+            deliver_at: at(due_at)?,
             ..PublishOptions::default()
         };
         if let Some(lane) = self.lane {
@@ -124,8 +147,19 @@ impl Entry {
         if let Some(key) = self.delay_key {
             options = options.delay_key(key);
         }
+        if let Some(parts) = self.parts.map(DumpedParts::read).transpose()?.or(ended) {
+            options = options.raw_parts(parts);
+        }
+        if let Some(part) = self.part {
+            options = options.raw_part(part.read()?);
+        }
         let payload = BASE64.decode(&self.payload_base64).map_err(|error| format!("payload_base64: {error}"))?;
-        Ok(Dumped { message: Message::new(payload).with(options), expires_at: at(self.expires_at)?, attachment })
+        Ok(Dumped {
+            message: Message::new(payload).with(options),
+            expires_at: at(self.expires_at)?,
+            latest_due_at: at(self.latest_due_at)?,
+            attachment,
+        })
     }
 }
 

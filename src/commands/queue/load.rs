@@ -95,6 +95,12 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         let names = Vec::from_iter(load.broker_headers).join(", ");
         output::note(format!("warning: only a broker sets these headers, so the loaded messages do not have them: {names}"));
     }
+    if load.counts.late > 0 {
+        output::note(format!(
+            "warning: no message waits for the parts among the loaded messages ({}); load the queue of the waiting message first",
+            load.counts.late
+        ));
+    }
     outcome?;
     let mut output = Output::stdout();
     match args.json {
@@ -132,11 +138,15 @@ struct Counts {
     /// Delayed messages of the queue that loaded ones have replaced.
     replaced: u64,
     dead_lettered: u64,
+    /// Parts that no message waits for.
+    #[serde(skip)]
+    late: u64,
 }
 
 impl Counts {
     fn add(&mut self, published: &Published) {
         self.replaced += u64::from(published.replaced);
+        self.late += u64::from(published.late);
         match (published.duplicate, &published.dead_lettered) {
             (true, _) => self.duplicates += 1,
             (_, Some(_)) => self.dead_lettered += 1,
@@ -339,8 +349,11 @@ fn id_of(message: &Message) -> qwerq::MessageId {
 }
 
 /// The message with the delay and the time to live that keep its times, whatever the queue's defaults are. `None`: it has expired.
-fn timed(Dumped { mut message, expires_at, .. }: Dumped, knows_ttl: bool, now: SystemTime) -> Option<Message> {
+fn timed(Dumped { mut message, expires_at, latest_due_at, .. }: Dumped, knows_ttl: bool, now: SystemTime) -> Option<Message> {
     let options = &mut message.options;
+    if let Some(latest) = latest_due_at.filter(|_| options.get_parts().is_none()) {
+        *options = std::mem::take(options).max_delay(latest.duration_since(now).unwrap_or_default());
+    }
     options.delay = options.deliver_at.is_none().then_some(Duration::ZERO);
     options.ttl = match expires_at {
         Some(expires_at) => Some(expires_at.duration_since(options.deliver_at.map_or(now, |due| due.max(now))).ok()?),

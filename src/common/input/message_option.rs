@@ -1,6 +1,6 @@
-//! The lane, the priority and the delay key of a message, as flags take them. A wrong value is refused before anything is read or sent.
+//! The lane, the priority and the keys of a message, as flags take them. A wrong value is refused before anything is read or sent.
 
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, LANE_BYTES_MAX, PRIORITY_MAX};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, LANE_BYTES_MAX, PRIORITY_MAX, UNIQUE_KEY_BYTES_MAX, name};
 
 /// A parser for the name of a lane.
 pub fn parse_lane(text: &str) -> Result<String, String> {
@@ -10,6 +10,19 @@ pub fn parse_lane(text: &str) -> Result<String, String> {
 /// A parser for a delay key.
 pub fn parse_delay_key(text: &str) -> Result<String, String> {
     at_most("delay key", text, DELAY_KEY_BYTES_MAX)
+}
+
+/// A parser for a unique key.
+pub fn parse_unique_key(text: &str) -> Result<String, String> {
+    at_most("unique key", text, UNIQUE_KEY_BYTES_MAX)
+}
+
+/// A parser for `QUEUE/KEY`: the queue and the delay key of a message that waits for parts.
+pub fn parse_part_of(text: &str) -> Result<(String, String), String> {
+    match text.split_once('/') {
+        Some((queue, key)) if name::is_valid(queue) && !key.is_empty() => Ok((queue.to_owned(), parse_delay_key(key)?)),
+        _ => Err("name the waiting message by its queue and its delay key, such as reports/2026-11".to_owned()),
+    }
 }
 
 /// A parser for a priority.

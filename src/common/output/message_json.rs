@@ -117,7 +117,15 @@ pub fn on_wire(message: &Peeked) -> wire::Delivered {
 
 /// A delayed message of `queue`. `descriptor` is its type, if it has a contract.
 pub fn delayed_object(queue: &str, delayed: &StoredMessage, descriptor: Option<&MessageDescriptor>) -> DelayedMessage {
-    DelayedMessage::new(queue, &on_wire(&delayed.message), delayed.due_at.map_or(0, time::to_ms), descriptor)
+    let stored = wire::StoredMessage {
+        message: Some(on_wire(&delayed.message)),
+        due_at_ms: delayed.due_at.map(time::to_ms),
+        latest_due_at_ms: delayed.latest_due_at.map(time::to_ms),
+        parts: delayed.parts.clone(),
+        part: delayed.part.clone(),
+        ..wire::StoredMessage::default()
+    };
+    DelayedMessage::new(queue, stored, descriptor)
 }
 
 fn headers(headers: &Headers) -> Vec<wire::Header> {

@@ -4,7 +4,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::Pending;
+use super::{Holder, Pending};
 use crate::delayed::DelayedMessage;
 use crate::ids::{Millis, QueueId};
 use crate::lane_counts::LaneCounts;
@@ -15,6 +15,8 @@ use crate::queue::Queue;
 pub(super) struct PendingDelayKeys {
     /// The message that has each key after the batch, and when it is due.
     holders: FxHashMap<Box<str>, Option<(Millis, DelayedMessage)>>,
+    /// The ties of those that have one.
+    ties: FxHashMap<Box<str>, Holder>,
     /// The messages that the batch removes.
     pub(super) freed_messages: u64,
     /// Their bytes.
@@ -22,7 +24,24 @@ pub(super) struct PendingDelayKeys {
     freed_lanes: LaneCounts,
 }
 
+impl PendingDelayKeys {
+    /// Whether the batch passes a key on.
+    pub(super) fn has(&self, delay_key: &str) -> bool {
+        self.holders.contains_key(delay_key)
+    }
+
+    pub(super) fn tied(&self, delay_key: &str, now: Millis) -> Option<Holder> {
+        let (due, _) = (*self.holders.get(delay_key)?)?;
+        self.ties.get(delay_key).filter(|_| due > now).cloned()
+    }
+}
+
 impl Pending {
+    /// Notes the tie of the message that has just got a delay key.
+    pub fn tie_holder(&mut self, queue: QueueId, delay_key: &str, holder: Holder) {
+        self.queues.entry(queue).or_default().delay_keys.ties.insert(delay_key.into(), holder);
+    }
+
     /// Notes that a delay key passes from the message `gone`, which is removed, to the message `next`, which is due at its time.
     pub fn pass_delay_key(
         &mut self,
@@ -33,6 +52,7 @@ impl Pending {
     ) {
         let pending = self.queues.entry(queue).or_default();
         pending.delay_keys.holders.insert(delay_key.into(), next);
+        pending.delay_keys.ties.remove(delay_key);
         if let Some(gone) = gone {
             pending.delay_keys.freed_messages += 1;
             pending.delay_keys.freed_bytes += u64::from(gone.size);

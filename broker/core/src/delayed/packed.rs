@@ -14,7 +14,7 @@ const BLOCK_BYTES: usize = 512;
 
 /// The map.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Packed {
+pub(crate) struct Packed {
     /// No block is empty. Each one's key is at most its first record's, and above all keys of the block before it.
     blocks: BTreeMap<DelayedKey, Block>,
 }
@@ -36,22 +36,26 @@ struct Record<'a> {
 
 impl Packed {
     /// The entries from `from` on, in order.
-    pub(super) fn since(&self, from: DelayedKey) -> impl Iterator<Item = (DelayedKey, &[u8])> {
+    pub(crate) fn since(&self, from: DelayedKey) -> impl Iterator<Item = (DelayedKey, &[u8])> {
         let start = self.blocks.range(..=from).next_back().map_or(from, |(start, _)| *start);
         let records = self.blocks.range(start..).flat_map(|(_, block)| block.records());
         records.skip_while(move |record| record.key < from).map(|record| (record.key, record.value))
     }
 
-    pub(super) fn first(&self) -> Option<DelayedKey> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.blocks.is_empty()
+    }
+
+    pub(crate) fn first(&self) -> Option<DelayedKey> {
         Some(self.blocks.first_key_value()?.1.records().next()?.key)
     }
 
-    pub(super) fn get(&self, key: DelayedKey) -> Option<&[u8]> {
+    pub(crate) fn get(&self, key: DelayedKey) -> Option<&[u8]> {
         Some(self.blocks.range(..=key).next_back()?.1.find(key)?.value)
     }
 
     /// Adds an entry with a new key.
-    pub(super) fn insert(&mut self, key: DelayedKey, value: &[u8]) {
+    pub(crate) fn insert(&mut self, key: DelayedKey, value: &[u8]) {
         if self.blocks.first_key_value().is_none_or(|(start, _)| key < *start) {
             let first = self.blocks.pop_first().map_or_else(|| Block::new(key), |(_, block)| block);
             self.blocks.insert(key, first);
@@ -66,7 +70,7 @@ impl Packed {
     }
 
     /// Removes an entry, and returns what `read` makes of its value.
-    pub(super) fn remove<T>(&mut self, key: DelayedKey, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    pub(crate) fn remove<T>(&mut self, key: DelayedKey, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let (&start, block) = self.blocks.range_mut(..=key).next_back()?;
         let Record { value, place, .. } = block.find(key)?;
         let removed = read(value);

@@ -16,6 +16,7 @@ mod record_retention;
 mod retention;
 mod select;
 mod steps;
+mod unique_keys;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -58,6 +59,7 @@ pub use select::key_batches::KEY_BATCH_MAX;
 use select::meter::InitialRates;
 use select::unmatched::Routing;
 use steps::StepScheduler;
+pub use unique_keys::{UniqueKey, UniqueKeys};
 
 /// Returns whether the payload of a message is in memory. If not, the message gets no lease yet, and its lane or reader waits for
 /// [`Dispatch::payloads_ready`]. Other lanes of the same priority continue, so one pass may ask for many messages.

@@ -11,6 +11,7 @@ use crate::find::{self, FindHashes};
 use crate::ids::{MessageId, Millis, QueueId};
 use crate::properties::{Priority, Properties};
 use crate::retries::RetryKey;
+use crate::tie::{self, NewTie};
 
 const ITEM_HAS_KEY: u8 = 1;
 const ITEM_HAS_DEDUP: u8 = 2;
@@ -37,6 +38,8 @@ pub struct Item {
     pub dedup: Option<ItemKey>,
     /// It replaces the delayed message with this key, and holds the key itself while it is delayed. Only a publish has one.
     pub delay_key: Option<Box<str>>,
+    /// What binds it to other messages. Only a publish has one: the state takes it along when the message moves.
+    pub tie: Option<Box<NewTie>>,
 }
 
 /// The idempotency key of an item, and the id of its message.
@@ -124,10 +127,26 @@ impl ItemWriter {
     /// As [`ItemWriter::item`].
     #[inline]
     pub fn item_with_delay_key(&mut self, out: &mut Vec<u8>, head: ItemHead, delay_key: &str, store: impl FnOnce(&mut Vec<u8>)) {
+        self.item_of_publish(out, head, delay_key, None, store);
+    }
+
+    /// The same for one that may also have a tie.
+    ///
+    /// # Panics
+    /// As [`ItemWriter::item`].
+    #[inline]
+    pub fn item_of_publish(
+        &mut self,
+        out: &mut Vec<u8>,
+        head: ItemHead,
+        delay_key: &str,
+        tie: Option<Box<NewTie>>,
+        store: impl FnOnce(&mut Vec<u8>),
+    ) {
         let delay_key: Option<Box<str>> = (!delay_key.is_empty()).then(|| delay_key.into());
         let ItemHead { size, properties, due, dedup } = head;
         let Properties { key, expires_at, lane, priority, find } = properties;
-        let has_extensions = find.are_some();
+        let has_extensions = find.are_some() || tie.is_some();
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(key != 0, ITEM_HAS_KEY)
@@ -164,6 +183,9 @@ impl ItemWriter {
         }
         if has_extensions {
             find.put_extension(out);
+            if let Some(tie) = &tie {
+                tie.put_extension(out);
+            }
             out.push(extension::MARK);
         }
         // The stored form's length is known only once it is written, so its four bytes are filled in afterwards.
@@ -176,7 +198,7 @@ impl ItemWriter {
         let offset = u32::try_from(from - self.start).expect("an entry is far below 4 GiB");
         self.positioned += u32::from(due == 0);
         let dedup = dedup.map(|(text, id)| ItemKey::new(text, id));
-        self.items.push(Item { size, properties, due, stored: offset..offset + length, dedup, delay_key });
+        self.items.push(Item { size, properties, due, stored: offset..offset + length, dedup, delay_key, tie });
     }
 
     /// How many items so far get a position at once.
@@ -212,11 +234,12 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let priority = if has(ITEM_HAS_PRIORITY) { Priority::decode(from)? } else { Priority::DEFAULT };
         let dedup = if has(ITEM_HAS_DEDUP) { Some(ItemKey::new(from.text()?, MessageId(from.array()?))) } else { None };
         let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
-        let mut find = FindHashes::NONE;
+        let (mut find, mut tie) = (FindHashes::NONE, None);
         if has(ITEM_HAS_EXTENSIONS) {
             extension::read_all(from, |tag, from| {
                 match tag {
                     find::EXTENSION => find = FindHashes::decode(from)?,
+                    tie::EXTENSION => tie = Some(Box::new(NewTie::from_item(from)?)),
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -232,6 +255,7 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
             stored: start..start + length,
             dedup,
             delay_key,
+            tie,
         });
     }
     Ok(items)

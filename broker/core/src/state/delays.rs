@@ -13,10 +13,10 @@ use crate::ids::{MessageId, Millis, QueueId};
 use crate::queue::Queue;
 
 impl State {
-    /// How many rows of delayed messages the next checkpoint must write one by one.
+    /// How many rows of delayed messages and of ties the next checkpoint must write one by one.
     #[must_use]
     pub fn unsaved_delayed(&self) -> usize {
-        self.dirty.delayed.len()
+        self.dirty.delayed.len() + self.dirty.ties.len()
     }
 
     pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
@@ -65,6 +65,7 @@ impl Queue {
         let is_first = self.delayed.first() == Some(key);
         let Some(message) = self.delayed.remove(key) else { return false };
         self.stored_lanes.remove(message.properties.lane);
+        dirty.ties.extend(self.ties.remove(key).then_some((self.id, key)));
         if is_first {
             // However many messages fall due, one range deletes their rows.
             let through = dirty.delayed_through.entry(self.id).or_insert(key);

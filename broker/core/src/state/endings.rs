@@ -7,15 +7,14 @@ use crate::entry::{Applied, Endings, Finished, Moved, Origin, Settle};
 use crate::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::interval::IntervalSet;
-use crate::queue::Queue;
 use crate::record::Outcome;
 
 impl State {
     /// Whether the end of a message must be written as [`Finished`], because something needs its outcome.
     #[must_use]
     #[inline]
-    pub fn needs_outcome(&self, queue: QueueId, _seq: Seq) -> bool {
-        self.queue(queue).is_some_and(Queue::keeps_records)
+    pub fn needs_outcome(&self, queue: QueueId, seq: Seq) -> bool {
+        self.queue(queue).is_some_and(|queue| queue.keeps_records() || queue.part_at(seq).is_some())
     }
 
     /// The indexes of those messages that end if the entry is applied now. An earlier entry may have settled or removed the others.
@@ -54,6 +53,7 @@ impl State {
     /// Does all that depends on an outcome. It sees each ending once: `ending` has the indexes of those messages of the entry that end now.
     /// They are still stored, and their group has not settled them yet.
     fn ended(&mut self, now: Millis, finished: &Finished, ending: &[usize]) {
+        self.end_parts(&finished.endings, ending);
         self.store_records(now, finished.endings.queue, ending.iter().filter_map(|at| finished.record(*at)));
     }
 }

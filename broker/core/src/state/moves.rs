@@ -20,6 +20,7 @@ impl State {
             return Applied::Nothing;
         }
         let last_leases = self.last_leases(&origin);
+        let parts = self.parts_among(&origin);
         let taken = self.take(&origin);
         if taken.is_empty() {
             return Applied::Nothing;
@@ -48,6 +49,7 @@ impl State {
             }
         }
         self.dirty.added(to, seqs);
+        self.move_parts(&origin, &parts, &taken, to, first);
         self.note_dead_lettered(now, &origin, last_leases, &taken, to, first);
         Applied::Moved { origin, to, first, moved: taken, expiry }
     }

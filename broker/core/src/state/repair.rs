@@ -125,6 +125,7 @@ impl State {
             self.follow_record_options(self.clock, id);
         }
         self.mend_schedules();
+        self.mend_ties();
         self.loaded();
     }
 }
@@ -167,7 +168,7 @@ mod tests {
     }
 
     fn publish_to(state: &mut State, queue: QueueId, count: usize) {
-        let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None };
+        let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None };
         state.apply(Entry { now: 5, body: Body::Publish(Publish { queue, items: vec![item; count] }) });
     }
 

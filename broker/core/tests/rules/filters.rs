@@ -126,7 +126,7 @@ fn a_filter_rests_at_a_million_gaps_and_goes_on_when_consumers_close_them() {
     halved.commit(halved.state.create_queue("q", QueueOptions { mode: Mode::Stream, ..QueueOptions::default() }));
     halved.commit(halved.state.create_group(queue, "g", 0));
     halved.commit(Body::FilterSet { queue, group, expression: "even".to_owned() });
-    let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None };
+    let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None };
     (0..2_010).for_each(|_| halved.commit(Body::Publish(Publish { queue, items: vec![item.clone(); 1_000] })));
     assert_eq!(halved.run(), 2_000_000);
     let obstacle = halved.dispatch.explain_message(&halved.state, 1, Halved::KEY, 2_000_000);

@@ -42,7 +42,7 @@ impl Core {
     }
 
     fn publish(&mut self, queue: QueueId, count: u64, properties: impl Fn(u64) -> Properties) {
-        let item = |number| Item { size: 1, properties: properties(number), due: 0, stored: 0..1, dedup: None, delay_key: None };
+        let item = |number| Item { size: 1, properties: properties(number), due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None };
         self.commit(Body::Publish(Publish { queue, items: (0..count).map(item).collect() }));
     }
 

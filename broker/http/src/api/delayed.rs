@@ -58,13 +58,12 @@ pub(crate) async fn list_delayed(
     let page = session.ask(op::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key }).await?;
     let (mut messages, mut known) = (Vec::with_capacity(page.messages.len()), (0, None));
     for stored in page.messages {
-        let message = stored.message.unwrap_or_default();
-        let version = message.schema_version;
+        let version = stored.message.as_ref().map_or(0, |message| message.schema_version);
         if known.0 != version {
             known = (version, if version == 0 { None } else { state.contracts.version(&mut session, &queue, version).await });
         }
         let descriptor = known.1.as_ref().map(|typed| &typed.types.message);
-        messages.push(DelayedMessage::new(&queue, &message, stored.due_at_ms.unwrap_or_default(), descriptor));
+        messages.push(DelayedMessage::new(&queue, stored, descriptor));
     }
     Ok(Json(DelayedPage { messages, next: non_empty(page.next) }))
 }

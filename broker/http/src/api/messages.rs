@@ -259,6 +259,7 @@ fn published(result: wire::PublishResult, durability: &'static str) -> Result<Pu
         seq: result.seq,
         duplicate: result.duplicate,
         replaced: result.replaced.then_some(true),
+        late: result.late.then_some(true),
         durability,
         version: Some(result.schema_version).filter(|version| *version > 0),
         dead_lettered,

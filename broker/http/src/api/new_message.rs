@@ -52,11 +52,51 @@ pub(crate) struct NewMessage {
     /// Deliver it at this time.
     #[schema(format = DateTime)]
     deliver_at: Option<String>,
+    /// With a `delay_key`: it is due after so many milliseconds at the latest. Messages that replace it inherit that time.
+    max_delay_ms: Option<u64>,
+    /// It is a duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes.
+    unique_key: Option<String>,
+    /// It waits for parts. It needs a `delay_key`, and its delay is the deadline.
+    parts: Option<NewParts>,
+    /// It is a part that another message waits for. The token needs the right `publish` for that queue too.
+    part: Option<NewPart>,
     /// It expires so many milliseconds after it is due.
     ttl_ms: Option<u64>,
     /// An id of the publisher's own, written as a ULID.
     #[schema(example = "01KBCS6XTW0000000000000001")]
     id: Option<String>,
+}
+
+/// The parts that a message waits for.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewParts {
+    /// How many there are.
+    #[schema(maximum = 100_000, example = 100)]
+    count: u32,
+    /// The group that ends a part. The default is the only group of the part's queue.
+    group: Option<String>,
+}
+
+/// The message that waits for a part.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewPart {
+    /// Its queue. The default is that of the part.
+    queue: Option<String>,
+    /// Its delay key.
+    delay_key: String,
+    /// Which of its parts this is, from 0.
+    index: u32,
+    /// Its id. If that message no longer waits, the part is stored as `late`; without the id it is refused.
+    id: Option<String>,
+}
+
+impl NewPart {
+    fn into_wire(self) -> Result<Box<wire::Part>, Problem> {
+        let id = self.id.as_deref().map(parse_id).transpose()?.unwrap_or_default();
+        Ok(Box::new(wire::Part { queue: self.queue.unwrap_or_default(), delay_key: self.delay_key, index: self.index, id }))
+    }
 }
 
 /// An item of a PUBLISH, and how its JSON breaks the contract, if it does.
@@ -125,6 +165,12 @@ impl NewMessage {
             priority: self.priority,
             delay_key: self.delay_key.unwrap_or_default(),
             attachment: bytes::Bytes::new(),
+            max_delay_ms: self.max_delay_ms,
+            unique_key: self.unique_key.unwrap_or_default(),
+            parts: self
+                .parts
+                .map(|NewParts { count, group }| Box::new(wire::Parts { count, group: group.unwrap_or_default(), ended: Bytes::new() })),
+            part: self.part.map(NewPart::into_wire).transpose()?,
         })
     }
 }

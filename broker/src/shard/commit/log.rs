@@ -14,6 +14,7 @@ use crate::cluster::turn::{self, Draft};
 use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
+use crate::shard::publish::ties::UniqueItem;
 use crate::shard::records::{Drafts, Finishing};
 
 /// An entry of the batch, and where its payload begins and ends in the buffer.
@@ -23,6 +24,8 @@ pub(in crate::shard) struct Logged {
     pub(in crate::shard) body: Body,
     pub(super) payload_at: usize,
     payload_end: usize,
+    /// Only the leader knows them.
+    pub(super) unique_keys: Vec<UniqueItem>,
 }
 
 impl Logged {
@@ -182,7 +185,7 @@ impl Log {
     fn end_entry(&mut self, now: Millis, body: Body, payload_at: usize) {
         let payload_end = self.batch.buffer().len();
         self.batch.end_entry();
-        self.entries.push(Logged { now, body, payload_at, payload_end });
+        self.entries.push(Logged { now, body, payload_at, payload_end, unique_keys: Vec::new() });
     }
 
     /// Begins a Publish entry; [`Log::end_publish`] ends it.
@@ -204,6 +207,13 @@ impl Log {
             return;
         }
         self.end_entry(now, Body::Publish(Publish { queue, items: writer.finish() }), payload_at);
+    }
+
+    /// Notes the unique keys of the Publish entry that has just ended, if it has any.
+    pub(in crate::shard) fn note_unique_keys(&mut self, keys: Vec<UniqueItem>) {
+        if let Some(logged) = self.entries.last_mut().filter(|_| !keys.is_empty()) {
+            logged.unique_keys = keys;
+        }
     }
 
     /// Adds a Moved entry, with a message for each that the origin names.
@@ -260,6 +270,7 @@ impl Log {
         let payload_at = self.batch.buffer().len();
         self.batch.buffer().extend_from_slice(&payload);
         self.end_entry(logged.now, logged.body, payload_at);
+        self.note_unique_keys(logged.unique_keys);
     }
 
     /// Adds what dispatch proposes.

@@ -150,7 +150,11 @@ impl Shard {
             let locate = |range: &_| Location::within(start, record, range);
             let applied = apply_entry(&mut self.state, &mut self.payloads.locations, logged.now, logged.body, locate);
             let first = match &applied {
-                Applied::Published { first, replaced, .. } => {
+                Applied::Published { queue, first, replaced, .. } => {
+                    for item in &logged.unique_keys {
+                        let queue = self.state.queue(*queue).expect("it has just got messages");
+                        self.leader.unique.keys.stored(queue, item.key, item.id, first + u64::from(item.at));
+                    }
                     if !replaced.is_empty() {
                         self.parts.metrics.replaced.add(replaced.len() as u64);
                     }
@@ -173,6 +177,7 @@ impl Shard {
             self.leader.admin.failed_attempts.applied(&self.state, &applied);
             self.leader.filters.groups.applied(&self.state, &applied);
         }
+        self.leader.unique.keys.tidy(&self.state);
         if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);
         }

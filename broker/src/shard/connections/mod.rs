@@ -62,21 +62,22 @@ impl Shard {
         let mut duplicates = 0;
         for item in reply.items {
             match item {
-                ItemReply::Stored { id, entry, at, replaced } => {
+                ItemReply::Stored { id, entry, at, replaced, late } => {
                     let seq = self.leader.first_seqs[entry] + u64::from(at);
-                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, replaced.then_some(ResultFlag::Replaced));
+                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, ResultFlag::of(replaced, late));
                 }
-                ItemReply::Delayed { id, replaced } => {
-                    reply::put_stored_result(&mut results, id, None, reply.schema_version, replaced.then_some(ResultFlag::Replaced))
+                ItemReply::Delayed { id, replaced, late } => {
+                    reply::put_stored_result(&mut results, id, None, reply.schema_version, ResultFlag::of(replaced, late))
                 }
                 ItemReply::Duplicate { id, seq } => {
                     duplicates += 1;
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(ResultFlag::Duplicate));
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, &[ResultFlag::Duplicate]);
                 }
-                ItemReply::DuplicateOfPending { id, queue, key } => {
+                ItemReply::DuplicateOfPending { id, queue, key, unique } => {
                     duplicates += 1;
-                    let seq = self.state.queue(queue).and_then(|queue| queue.remembered(&key));
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(ResultFlag::Duplicate));
+                    let first = unique.and_then(|unique| self.leader.unique.keys.last(queue, unique)).filter(|(first, _)| *first == id);
+                    let seq = first.map(|(_, seq)| seq).or_else(|| self.state.queue(queue)?.remembered(&key));
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, &[ResultFlag::Duplicate]);
                 }
                 ItemReply::Refused(error) => {
                     self.parts.metrics.refused(&error);

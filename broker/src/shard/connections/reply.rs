@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
+use qwerq_core::dispatch::UniqueKey;
 use qwerq_core::stored::{field_bytes, field_varint, varint_len};
 use qwerq_core::{MessageId, Seq};
 use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
@@ -65,15 +66,15 @@ pub(in crate::shard) struct PublishReply {
 #[derive(Debug)]
 pub(in crate::shard) enum ItemReply {
     /// Stored by an entry of the batch, at a position in it.
-    Stored { id: MessageId, entry: usize, at: u32, replaced: bool },
+    Stored { id: MessageId, entry: usize, at: u32, replaced: bool, late: bool },
     /// Stored until it falls due; it has no position yet.
-    Delayed { id: MessageId, replaced: bool },
+    Delayed { id: MessageId, replaced: bool, late: bool },
     /// It breaks the contract, and went to the dead letters.
     DeadLettered { id: MessageId, error: Box<wire::Error> },
     /// Seen before; the first may have had no position yet.
     Duplicate { id: MessageId, seq: Option<Seq> },
-    /// Seen before in the same batch; its position is remembered with its key.
-    DuplicateOfPending { id: MessageId, queue: qwerq_core::QueueId, key: String },
+    /// Seen before in the same batch; its position is remembered with its idempotency key or its unique key.
+    DuplicateOfPending { id: MessageId, queue: qwerq_core::QueueId, key: String, unique: Option<UniqueKey> },
     /// Not stored.
     Refused(Box<wire::Error>),
 }
@@ -141,14 +142,28 @@ pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
 pub(super) enum ResultFlag {
     Duplicate = 4,
     Replaced = 7,
+    Late = 8,
+}
+
+impl ResultFlag {
+    /// The flags of a new message.
+    #[inline]
+    pub(super) fn of(replaced: bool, late: bool) -> &'static [ResultFlag] {
+        match (replaced, late) {
+            (false, false) => &[],
+            (true, false) => &[ResultFlag::Replaced],
+            (false, true) => &[ResultFlag::Late],
+            (true, true) => &[ResultFlag::Replaced, ResultFlag::Late],
+        }
+    }
 }
 
 /// One result of a PUBLISH_ACK, appended as a field of it. Written by hand, since there is one for each message.
 #[inline]
-pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Seq>, schema_version: u32, mark: Option<ResultFlag>) {
+pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Seq>, schema_version: u32, marks: &[ResultFlag]) {
     let seq_len = seq.map_or(0, |seq| 1 + varint_len(seq));
     let version_len = if schema_version == 0 { 0 } else { 1 + varint_len(u64::from(schema_version)) };
-    let length = 18 + seq_len + version_len + if mark.is_some() { 2 } else { 0 };
+    let length = 18 + seq_len + version_len + 2 * marks.len();
     out.push(1 << 3 | 2);
     qwerq_core::stored::varint(out, length as u64);
     field_bytes(out, 1, &id.0);
@@ -158,8 +173,8 @@ pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Se
     if schema_version != 0 {
         field_varint(out, 3, u64::from(schema_version));
     }
-    if let Some(mark) = mark {
-        field_varint(out, mark as u8, 1);
+    for mark in marks {
+        field_varint(out, *mark as u8, 1);
     }
 }
 
@@ -254,8 +269,8 @@ mod tests {
     fn a_publish_ack_written_by_hand_is_what_prost_reads() {
         let id = MessageId([7; 16]);
         let mut results = Vec::new();
-        put_stored_result(&mut results, id, Some(300), 2, None);
-        put_stored_result(&mut results, id, None, 0, Some(ResultFlag::Duplicate));
+        put_stored_result(&mut results, id, Some(300), 2, &[]);
+        put_stored_result(&mut results, id, None, 0, &[ResultFlag::Duplicate]);
         put_refused_result(&mut results, ErrorCode::QueueFull.with("full"));
         let requester = Requester::in_tests(SessionId(1), None);
         let mut frame = Vec::new();

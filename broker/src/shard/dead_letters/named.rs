@@ -12,6 +12,7 @@ use qwerq_proto::wire;
 use crate::session::RESERVED_HEADER;
 use crate::shard::publish::priority_of;
 use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
+use crate::shard::publish::ties::PARTS_HEADERS;
 
 use super::{ATTEMPTS, CONTRACT_QUEUE, REASON, SOURCE_QUEUE};
 
@@ -26,7 +27,7 @@ pub(super) struct Earlier {
 
 /// Whether a header stays when a dead letter moves on.
 pub(in crate::shard) fn is_kept(header: &str) -> bool {
-    !header.starts_with(RESERVED_HEADER) || SCHEDULE_HEADERS.contains(&header)
+    !header.starts_with(RESERVED_HEADER) || SCHEDULE_HEADERS.contains(&header) || PARTS_HEADERS.contains(&header)
 }
 
 /// The properties of a message that moves into `queue` at `now`.

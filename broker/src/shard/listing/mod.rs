@@ -9,7 +9,7 @@ use std::fmt;
 use bytes::Bytes;
 use prost::Message;
 use qwerq_core::stored::split_attachment;
-use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Seq, Space};
+use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Seq, Space, Tie};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::LISTED_MAX;
@@ -117,6 +117,24 @@ impl Shard {
         Ok(Page::of(queue.id, holder.into_iter().map(place), max))
     }
 
+    /// The fields of a listed message that say what it is tied to.
+    fn listed_tie(&self, queue: QueueId, place: DelayedKey) -> Option<wire::StoredMessage> {
+        let Tie { latest, set, part } = self.state.queue(queue)?.ties().get(place)?;
+        let parts =
+            set.map(|set| wire::Parts { count: set.tally().count, ended: Bytes::copy_from_slice(set.ended()), group: set.group.into() });
+        let part = part.and_then(|part| {
+            let (set, waits_in) = (self.state.set_of(&part)?, self.state.queue(part.queue)?);
+            Some(wire::Part {
+                queue: if waits_in.id == queue { String::new() } else { waits_in.name.to_string() },
+                delay_key: waits_in.delayed().delay_key(part.waiting).to_owned(),
+                index: part.index,
+                id: Bytes::copy_from_slice(&set.id.0),
+            })
+        });
+        let latest_due_at_ms = (latest != 0).then(|| self.clock.wall_at(latest));
+        Some(wire::StoredMessage { latest_due_at_ms, parts, part, ..wire::StoredMessage::default() })
+    }
+
     /// Reads the messages of a page. A damaged message is left out; it becomes a dead letter.
     fn read_page(&mut self, page: Page) -> Handled<wire::StoredPage> {
         let mut messages = Vec::with_capacity(page.messages.len());
@@ -131,7 +149,12 @@ impl Shard {
                 Cursor::Delayed(key) => (0, Some(self.clock.wall_at(key.due))),
             };
             let expires_at_ms = (expires_at != 0).then(|| self.clock.wall_at(expires_at));
-            messages.push(wire::StoredMessage { message: Some(wire::Delivered { seq, ..message }), due_at_ms, expires_at_ms, attachment });
+            let place = match (space, cursor) {
+                (Space::Delayed, Cursor::Delayed(key)) => key,
+                _ => DelayedKey::of_position(number),
+            };
+            let (message, tie) = (Some(wire::Delivered { seq, ..message }), self.listed_tie(page.queue, place).unwrap_or_default());
+            messages.push(wire::StoredMessage { message, due_at_ms, expires_at_ms, attachment, ..tie });
         }
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
         Ok(wire::StoredPage { messages, next, later: page.later })

@@ -7,6 +7,7 @@ use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Space};
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 
 use crate::shard::commit::log::MovedMessage;
+use crate::shard::publish::ties::append_tally;
 use crate::shard::{Fault, Shard};
 use crate::store::Write;
 
@@ -21,7 +22,7 @@ impl Shard {
             return Ok(());
         }
         let due: Vec<(QueueId, Vec<_>)> =
-            self.state.due_queues(now).map(|queue| (queue.id, queue.delayed().due(now).take(MESSAGES_PER_ENTRY_MAX).collect())).collect();
+            self.state.due_queues(now).map(|queue| (queue.id, queue.falling_due(now).take(MESSAGES_PER_ENTRY_MAX).collect())).collect();
         for (queue, messages) in due {
             if !self.has_room_for(Write::Move) {
                 return Ok(());
@@ -49,7 +50,10 @@ impl Shard {
                 self.leader.more_due = true;
                 break;
             }
-            let Some(stored) = self.payloads.with_in((queue, Space::Delayed), key.number, <[u8]>::to_vec)? else { continue };
+            let Some(mut stored) = self.payloads.with_in((queue, Space::Delayed), key.number, <[u8]>::to_vec)? else { continue };
+            let owner = self.state.queue(queue).expect("it has due messages");
+            let (mut message, tally) = owner.fall_due(&mut self.leader.pending, now, *key, *message);
+            message.size += tally.map_or(0, |tally| append_tally(&mut stored, tally));
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
             let head = ItemHead { size: message.size, properties: message.properties, due: 0, dedup };

@@ -7,6 +7,7 @@ mod new_queues;
 mod refusals;
 pub(super) mod rules;
 pub(super) mod scheduled;
+pub(super) mod ties;
 
 use bytes::Bytes;
 use qwerq_core::dispatch::{GroupKey, Reason};
@@ -36,6 +37,7 @@ use super::lookup::queue_not_found;
 use super::{Fault, Shard};
 use lane::{check_lane, give_lanes};
 use rules::enforce_rules;
+use ties::{Tied, UniqueItem};
 
 impl Shard {
     pub(super) fn publish(&mut self, mut command: PublishCommand) -> Result<(), Fault> {
@@ -86,6 +88,7 @@ impl Shard {
             let now = checked_at.unwrap_or_else(|| self.clock.now());
             let entry = self.leader.first_seqs.len() + self.log.len();
             let (mut writer, payload_at) = self.log.begin_publish(now, queue, chunk.len());
+            let mut unique = Vec::new();
             for item in chunk {
                 let violation = violations.next_if(|(at, _)| *at == position).map(|(_, error)| error);
                 let outcome = match violation.filter(|error| !self.is_repeat(&self.leader.pending, queue, item, now, error)) {
@@ -104,29 +107,43 @@ impl Shard {
                 items.push(match outcome {
                     Err(error) => ItemReply::Refused(Box::new(error)),
                     Ok(Admission::Duplicate { id, seq }) => ItemReply::Duplicate { id, seq },
-                    Ok(Admission::DuplicateOfPending { id }) => {
-                        ItemReply::DuplicateOfPending { id, queue, key: item.idempotency_key.clone() }
-                    }
+                    Ok(Admission::DuplicateOfPending { id }) => ItemReply::DuplicateOfPending {
+                        id,
+                        queue,
+                        key: item.idempotency_key.clone(),
+                        unique: self.leader.unique.key_of(item),
+                    },
                     Ok(Admission::New) => {
                         let at = writer.positioned();
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
-                        let (mut head, replaced) = accept(&mut self.leader.pending, target, &self.clock, now, item, id);
+                        let tied = self.tied(&self.leader.pending, target, item, now, id);
+                        let (mut head, replaced) = accept(&mut self.leader.pending, target, &self.clock, now, item, id, tied.as_deref());
+                        let (appendix, added) = tied.as_deref().map(Tied::appendix).unwrap_or_default();
+                        let late = tied.as_ref().is_some_and(|tied| tied.is_late);
+                        unique.extend(tied.as_ref().and_then(|tied| tied.unique_key).map(|key| UniqueItem { key, id, at }));
+                        let tie = tied.filter(|tied| !tied.tie.is_none()).map(|tied| Box::new(tied.tie));
                         if let Some(field) = &find_field {
                             head.properties.find = field.hashes(id, command.schema_version, &item.payload, &item.ordering_key);
                         }
                         let (due, attachment) = (head.due, &item.attachment);
-                        head.size += u32::try_from(attachment.len()).expect("an attachment is bounded");
+                        head.size += added + u32::try_from(attachment.len()).expect("an attachment is bounded");
                         let content = content(item, id, self.clock.wall_at(now), command.schema_version);
-                        writer.item_with_delay_key(self.log.buffer(), head, &item.delay_key, |out| {
+                        writer.item_of_publish(self.log.buffer(), head, &item.delay_key, tie, |out| {
                             stored::attachment(out, attachment);
                             content.encode(out);
+                            out.extend_from_slice(&appendix);
                         });
-                        if due == 0 { ItemReply::Stored { id, entry, at, replaced } } else { ItemReply::Delayed { id, replaced } }
+                        if due == 0 {
+                            ItemReply::Stored { id, entry, at, replaced, late }
+                        } else {
+                            ItemReply::Delayed { id, replaced, late }
+                        }
                     }
                 });
             }
             self.log.end_publish(now, queue, writer, payload_at);
+            self.log.note_unique_keys(unique);
         }
         if is_long && command.publish.atomic && !self.log.has_room(0) {
             // There is nothing else in the batch.
@@ -141,13 +158,15 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether an item that breaks the contract becomes a dead letter instead of being refused.
+    /// Whether an item that breaks the contract becomes a dead letter instead of being refused. One of a set would leave the set waiting.
     fn is_dead_letter(&self, queue: QueueId, item: &PublishItem, error: &wire::Error) -> bool {
         let queue = self.state.queue(queue).expect("just found or created");
         let options = &queue.options;
         options.on_invalid == OnInvalid::Dlq
             && error.known_code() == Some(ErrorCode::SchemaViolation)
             && check_item(item).is_ok()
+            && item.parts.is_none()
+            && item.part.is_none()
             && check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority)).is_ok()
             && message_size(item) <= u64::from(options.max_message_bytes)
     }
@@ -228,7 +247,11 @@ impl Shard {
             let violation = violation.filter(|error| !self.is_repeat(&pending, queue, item, now, error));
             let verdict = violation.map_or_else(|| self.admit(&pending, queue, item, now), Err);
             if matches!(verdict, Ok(Admission::New)) {
-                accept(&mut pending, self.state.queue(queue).expect("just found or created"), &self.clock, now, item, MessageId([0; 16]));
+                // A part may name the id of an earlier item.
+                let id = MessageId(item.id.as_ref().try_into().unwrap_or_default());
+                let target = self.state.queue(queue).expect("just found or created");
+                let tied = self.tied(&pending, target, item, now, id);
+                accept(&mut pending, target, &self.clock, now, item, id, tied.as_deref());
             }
             refused += usize::from(verdict.is_err());
             verdicts.push(verdict.err());
@@ -254,7 +277,8 @@ impl Shard {
             check_flow_control(&self.parts, &self.state, "a delay key")?;
         }
         let replaced = queue.holder_of(pending, now, &item.delay_key);
-        queue.admit_in_place_of(pending, now, &message, replaced).map_err(|rejection| self.refused(queue, now, &rejection))
+        let plain = queue.admit_in_place_of(pending, now, &message, replaced).map_err(|rejection| self.refused(queue, now, &rejection));
+        if ties::are_used(item) { self.admit_tied(pending, queue, item, now, plain) } else { plain }
     }
 
     /// The error for a rejection. If a group keeps the queue full, the error says how long that group has had no consumer.
@@ -306,14 +330,26 @@ impl Shard {
 
 /// Counts an admitted item as pending. Gives its head, and whether it replaces a delayed message.
 #[inline]
-fn accept(pending: &mut Pending, queue: &Queue, clock: &Clock, now: Millis, item: &PublishItem, id: MessageId) -> (ItemHead, bool) {
+fn accept(
+    pending: &mut Pending,
+    queue: &Queue,
+    clock: &Clock,
+    now: Millis,
+    item: &PublishItem,
+    id: MessageId,
+    tied: Option<&Tied>,
+) -> (ItemHead, bool) {
     let size = message_size(item);
     pending.add(queue, &new_message(item, size), id);
-    let (due, expires_at) = times(&queue.options, item, now, item.deliver_at_ms.map(|wall| clock.when(wall)));
+    let deliver_at = tied.map(|tied| tied.due).or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
+    let (due, expires_at) = times(&queue.options, item, now, deliver_at);
     let (size, properties) = (u32::try_from(size).expect("admission checked the size"), properties(item, expires_at));
     let replaced = queue.holder_of(pending, now, &item.delay_key);
     if !item.delay_key.is_empty() {
         pending.pass_delay_key(queue.id, &item.delay_key, replaced, (due != 0).then_some((due, DelayedMessage { size, properties })));
+    }
+    if let Some(tied) = tied {
+        tied.note(pending, queue.id, item, id);
     }
     let dedup = (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id));
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
@@ -435,6 +471,7 @@ fn batch_bytes(items: &[PublishItem]) -> usize {
             + item.idempotency_key.len()
             + item.lane.len()
             + 2 * item.delay_key.len()
+            + ties::batch_bytes(item)
     };
     items.iter().map(of).sum()
 }

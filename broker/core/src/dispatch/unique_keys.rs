@@ -1,0 +1,94 @@
+//! [`UniqueKeys`]: for each unique key, the last message that was published with it. Only the leader's memory has them.
+//!
+//! A key is only a hint. Each publish asks whether its message still waits, so a stale key swallows nothing.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use crate::dispatch::{Dispatch, GroupKey};
+use crate::ids::{MessageId, Millis, QueueId, Seq};
+use crate::queue::Queue;
+use crate::state::State;
+
+/// Keys that one call of [`UniqueKeys::tidy`] examines.
+const TIDIED_AT_ONCE: usize = 64;
+
+/// A hash of a unique key. The caller keys it with a secret, so that no publisher can make two keys collide.
+pub type UniqueKey = [u64; 2];
+
+/// The unique keys of all queues.
+#[derive(Debug, Default)]
+pub struct UniqueKeys {
+    queues: BTreeMap<QueueId, Keys>,
+    /// The queue that was tidied last.
+    tidied: Option<QueueId>,
+}
+
+#[derive(Debug, Default)]
+struct Keys {
+    /// A tree grows without a stall, and shrinks.
+    messages: BTreeMap<UniqueKey, (MessageId, Seq)>,
+    /// The key that was examined last.
+    swept: UniqueKey,
+}
+
+impl Keys {
+    /// Examines the next keys, and forgets those whose messages are gone.
+    fn sweep(&mut self, queue: &Queue, count: usize) {
+        for _ in 0..count {
+            let next = self.messages.range((Excluded(self.swept), Unbounded)).next().or_else(|| self.messages.first_key_value());
+            let Some((&key, &(_, seq))) = next else { return };
+            self.swept = key;
+            if !queue.messages().has(seq) {
+                self.messages.remove(&key);
+            }
+        }
+    }
+}
+
+impl UniqueKeys {
+    /// Notes that a message with a key is stored.
+    pub fn stored(&mut self, queue: &Queue, key: UniqueKey, id: MessageId, seq: Seq) {
+        let keys = self.queues.entry(queue.id).or_default();
+        keys.sweep(queue, 3);
+        keys.messages.insert(key, (id, seq));
+    }
+
+    /// The last message with a key, which may be begun or gone.
+    #[must_use]
+    pub fn last(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq)> {
+        self.queues.get(&queue)?.messages.get(&key).copied()
+    }
+
+    /// The message that makes a publish with this key a duplicate: it is stored, has not expired, and no group has begun it.
+    #[must_use]
+    pub fn waiting(&self, dispatch: &Dispatch, queue: &Queue, now: Millis, key: UniqueKey) -> Option<(MessageId, Seq)> {
+        let (id, seq) = self.last(queue.id, key)?;
+        let is_alive = queue.messages().get(seq).is_some_and(|facts| !facts.is_expired(now));
+        (is_alive && !dispatch.has_begun(queue, seq)).then_some((id, seq))
+    }
+
+    /// Frees some keys of one queue, if it has more keys than messages. Call it after each batch.
+    #[inline]
+    pub fn tidy(&mut self, state: &State) {
+        let after = self.tidied.and_then(|last| self.queues.range((Excluded(last), Unbounded)).next());
+        let Some((&id, _)) = after.or_else(|| self.queues.first_key_value()) else { return };
+        self.tidied = Some(id);
+        match (state.queue(id).filter(|queue| queue.messages().count() > 0), self.queues.get_mut(&id)) {
+            (Some(queue), Some(keys)) if keys.messages.len() as u64 > queue.messages().count() => keys.sweep(queue, TIDIED_AT_ONCE),
+            (Some(_), _) => {}
+            (None, _) => drop(self.queues.remove(&id)),
+        }
+    }
+}
+
+impl Dispatch {
+    /// Whether a group has got a message, or is done with it.
+    fn has_begun(&self, queue: &Queue, seq: Seq) -> bool {
+        queue.groups().values().any(|group| {
+            let live = self.groups.get(&GroupKey { queue: queue.id, group: group.id });
+            let is_leased = live.is_some_and(|live| live.leased.contains_key(&seq));
+            is_leased || group.is_settled(seq) || group.attempts().contains_key(&seq)
+        })
+    }
+}

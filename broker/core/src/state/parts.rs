@@ -1,0 +1,122 @@
+//! Sets of parts: a part is bound to its waiting message, keeps that through each move, and ends. `tie.rs` has the data.
+//!
+//! A set that is complete does not change its place. It is only listed as due, and the leader moves it like any other delayed message.
+
+use std::ops::Range;
+
+use super::State;
+use crate::delayed::DelayedKey;
+use crate::entry::{Endings, Origin};
+use crate::format::Format;
+use crate::ids::{Millis, QueueId, Seq};
+use crate::queue::Queue;
+use crate::record::Outcome;
+use crate::row::{self, RowChange};
+use crate::tie::{NewTie, Part, Set, Tie};
+
+impl State {
+    /// The set that a part belongs to, while its message waits.
+    #[must_use]
+    pub fn set_of(&self, part: &Part) -> Option<Set> {
+        self.queue(part.queue)?.ties.get(part.waiting)?.set
+    }
+
+    /// Gives a new message its tie. A part is bound to the message that holds its delay key now.
+    #[cold]
+    pub(super) fn tie(&mut self, now: Millis, id: QueueId, place: DelayedKey, new: &NewTie) {
+        self.uses(Format::V0_1_1);
+        let part = new.part.as_ref().and_then(|part| {
+            let waiting = self.queue(part.queue)?.delayed.holder(&part.waiting, now)?;
+            Some(Part { queue: part.queue, waiting, index: part.index, is_dead_letter: false })
+        });
+        self.put_tie(id, place, &Tie { latest: new.latest, set: new.set.clone(), part });
+    }
+
+    fn put_tie(&mut self, id: QueueId, place: DelayedKey, tie: &Tie) {
+        let Some(queue) = self.queues.get_mut(&id).filter(|_| !tie.is_none()) else { return };
+        queue.ties.put(place, tie);
+        self.dirty.ties.insert((id, place));
+        self.completed.extend((!queue.ties.complete().is_empty()).then_some(id));
+    }
+
+    /// Tells the sets of the parts among messages that end. `ending` has the indexes of those messages.
+    pub(super) fn end_parts(&mut self, endings: &Endings, ending: &[usize]) {
+        let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.ties.is_empty()) else { return };
+        let group = endings.group.and_then(|group| queue.groups.get(&group)).map(|group| group.name.clone());
+        let parts: Vec<Part> = ending.iter().filter_map(|at| queue.part_at(endings.seqs[*at])).collect();
+        for part in parts {
+            let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting)) else { continue };
+            let Some(set) = &mut tie.set else { continue };
+            // Without a group it has ended for all.
+            let counts = group.as_deref().is_none_or(|group| set.group.is_empty() || *set.group == *group);
+            if counts && set.end(part.index, endings.outcome == Outcome::Acked) {
+                self.put_tie(part.queue, part.waiting, &tie);
+            }
+        }
+    }
+
+    /// For each message that is about to move, the part that it is. Mostly it is empty.
+    pub(super) fn parts_among(&self, origin: &Origin) -> Vec<Option<Part>> {
+        let (id, keys, seqs): (_, &[DelayedKey], &[Seq]) = match origin {
+            Origin::Due { queue, keys } => (queue, keys, &[]),
+            Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => (queue, &[], seqs),
+            Origin::Invalid { .. } | Origin::Scheduled(_) => return Vec::new(),
+        };
+        let Some(queue) = self.queue(*id).filter(|queue| !queue.ties.is_empty()) else { return Vec::new() };
+        let places = keys.iter().copied().chain(seqs.iter().copied().map(DelayedKey::of_position));
+        places.map(|place| queue.ties.get(place)?.part).collect()
+    }
+
+    /// Binds the parts among the messages that have moved to `to`, from the position `first` on.
+    pub(super) fn move_parts(&mut self, origin: &Origin, parts: &[Option<Part>], taken: &[usize], to: QueueId, first: Seq) {
+        if parts.is_empty() {
+            return;
+        }
+        for (part, seq) in taken.iter().zip(first..).filter_map(|(at, seq)| Some((parts[*at]?, seq))) {
+            let part = Part { is_dead_letter: matches!(origin, Origin::Failed { .. }), ..part };
+            if self.set_of(&part).is_some() {
+                self.put_tie(to, DelayedKey::of_position(seq), &Tie { latest: 0, set: None, part: Some(part) });
+            }
+        }
+    }
+
+    /// Forgets the ties of the messages that were removed since the last checkpoint, and deletes their rows.
+    pub(super) fn untie_removed(&mut self, removed: &[(QueueId, Range<Seq>)], rows: &mut Vec<RowChange>) {
+        for (id, seqs) in removed {
+            let Some(queue) = self.queues.get_mut(id).filter(|queue| !queue.ties.is_empty()) else { continue };
+            let places = DelayedKey::of_position(seqs.start)..DelayedKey::of_position(seqs.end);
+            let tied: Vec<_> = queue.ties.places(places.start).take_while(|place| places.contains(place)).collect();
+            rows.extend(tied.first().zip(tied.last()).map(|(first, last)| row::ties_between(*id, *first, *last)));
+            tied.into_iter().for_each(|place| _ = queue.ties.remove(place));
+        }
+    }
+
+    /// The queues that have a complete set.
+    pub(crate) fn all_completed(&self) -> impl Iterator<Item = QueueId> {
+        self.queues().filter(|queue| !queue.ties.complete().is_empty()).map(|queue| queue.id)
+    }
+
+    /// After a repair: drops the ties whose messages are lost, because a later message may get the place of a lost one.
+    pub(super) fn mend_ties(&mut self) {
+        let mut lost = Vec::new();
+        for queue in self.queues() {
+            let is_lost = |place: &DelayedKey| match place.due {
+                0 => !queue.messages.has(place.number),
+                _ => queue.delayed.get(*place).is_none(),
+            };
+            lost.extend(queue.ties.places(DelayedKey::FIRST).filter(is_lost).map(|place| (queue.id, place)));
+        }
+        for (id, place) in lost {
+            self.queues.get_mut(&id).expect("it was just listed").ties.remove(place);
+            self.dirty.ties.insert((id, place));
+        }
+    }
+}
+
+impl Queue {
+    /// The part that ends with the message at a position.
+    #[inline]
+    pub(super) fn part_at(&self, seq: Seq) -> Option<Part> {
+        if self.ties.is_empty() { None } else { self.ties.get(DelayedKey::of_position(seq))?.part.filter(|part| !part.is_dead_letter) }
+    }
+}

@@ -1,0 +1,99 @@
+//! What a unique key and an open set of parts take in memory. Each allocation counts with 16 bytes for the allocator.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
+use qwerq_core::entry::{Item, Publish};
+use qwerq_core::{Body, Entry, MessageId, NewTie, Properties, QueueId, QueueOptions, Set, State};
+
+const QUEUE: QueueId = QueueId(0);
+const COUNT: u64 = 20_000;
+const ID: MessageId = MessageId([7; 16]);
+
+/// Counts the bytes that each thread holds.
+struct Counting;
+
+thread_local! {
+    static HELD: Cell<u64> = const { Cell::new(0) };
+}
+
+#[expect(unsafe_code, reason = "the trait is unsafe to implement; every call goes to the system's allocator unchanged")]
+// SAFETY: the layout's contract is the caller's, and is passed on as it is.
+unsafe impl GlobalAlloc for Counting {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        HELD.set(HELD.get().wrapping_add(layout.size() as u64 + 16));
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        HELD.set(HELD.get().wrapping_sub(layout.size() as u64 + 16));
+        unsafe { System.dealloc(pointer, layout) }
+    }
+}
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
+
+fn with_queue() -> State {
+    let mut state = State::default();
+    state.apply(Entry { now: 1, body: state.create_queue("jobs", QueueOptions::default()) });
+    state
+}
+
+fn plain() -> Item {
+    Item { size: 100, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None }
+}
+
+fn publish(state: &mut State, item: Item) {
+    state.apply(Entry { now: 1, body: Body::Publish(Publish { queue: QUEUE, items: vec![item] }) });
+}
+
+fn unique_key(number: u64) -> UniqueKey {
+    [0, 1].map(|half| BuildHasherDefault::<DefaultHasher>::default().hash_one((half, number)))
+}
+
+#[test]
+fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
+    let (mut state, mut keys) = (with_queue(), UniqueKeys::default());
+    let mut held = 0_u64;
+    let mut counted = |change: &mut dyn FnMut()| {
+        let before = HELD.get();
+        change();
+        held = held.wrapping_add(HELD.get().wrapping_sub(before));
+        held
+    };
+    // The backlog grows, and then keeps its length while its messages come and go.
+    let mut most = 0;
+    for seq in 0..3 * COUNT {
+        publish(&mut state, plain());
+        state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: seq.saturating_sub(COUNT - 1) } });
+        most = most.max(counted(&mut || {
+            keys.stored(state.queue(QUEUE).unwrap(), unique_key(seq), ID, seq);
+            if seq % 50 == 0 {
+                keys.tidy(&state);
+            }
+        }));
+    }
+    println!("a unique key takes {} bytes", most / COUNT);
+    assert!(most <= 100 * COUNT, "{} bytes", most / COUNT);
+    state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: 3 * COUNT } });
+    assert!(counted(&mut || keys.tidy(&state)) < 1_000);
+}
+
+#[test]
+fn an_open_set_takes_at_most_200_bytes_beside_its_key_and_bits() {
+    const KEY_BYTES: u64 = 16;
+    let (mut state, bits) = (with_queue(), [0b01_00_10_01; 25]);
+    let before = HELD.get();
+    for number in 0..COUNT {
+        let tie = NewTie { latest: 0, set: Set::new(ID, 100, "renderers", &bits), part: None };
+        let delay_key = Some(format!("report-{number:09}").into());
+        publish(&mut state, Item { due: 3_600_000 + number, delay_key, tie: Some(Box::new(tie)), ..plain() });
+    }
+    drop(state.take_changes());
+    let each = HELD.get().wrapping_sub(before) / COUNT - KEY_BYTES - bits.len() as u64;
+    println!("an open set takes {each} bytes with its waiting message");
+    assert!(each <= 200, "{each} bytes");
+}

@@ -1,0 +1,266 @@
+//! The options of a message that relate it to others: `max_delay_ms`, `unique_key`, `parts` and `part`.
+//!
+//! It checks them, and says what an admitted item becomes by them. The rules are in the core: `admit/ties.rs`, `state/parts.rs` and
+//! `dispatch/unique_keys.rs`.
+
+use std::hash::{BuildHasher, RandomState};
+
+use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
+use qwerq_core::options::Mode;
+use qwerq_core::{Admission, Format, Holder, MessageId, Millis, NewTie, Part, PartTally, Pending, Queue, QueueId, Set, State, stored};
+use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX};
+use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt, name};
+
+use super::check_id;
+use crate::shard::lookup::group_of;
+use crate::shard::{Shard, format};
+
+/// The headers of a message that has waited for parts. They stay with it through a dead letter and a redrive.
+pub(in crate::shard) const PARTS_HEADERS: [&str; crate::limits::PARTS_HEADERS] =
+    [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER];
+
+/// What these headers or the numbers of a tie take in a batch at most.
+const TIE_BYTES: usize = 192;
+
+/// The unique keys of a leader, and the secret of their hashes.
+#[derive(Default)]
+pub(in crate::shard) struct Unique {
+    pub(in crate::shard) keys: UniqueKeys,
+    secret: RandomState,
+}
+
+impl Unique {
+    /// The hash of an item's unique key, if it has one.
+    pub(super) fn key_of(&self, item: &PublishItem) -> Option<UniqueKey> {
+        (!item.unique_key.is_empty()).then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
+    }
+}
+
+/// A message of a Publish entry that has a unique key.
+#[derive(Debug)]
+pub(in crate::shard) struct UniqueItem {
+    pub(in crate::shard) key: UniqueKey,
+    pub(in crate::shard) id: MessageId,
+    /// Its position, counted from the entry's first.
+    pub(in crate::shard) at: u32,
+}
+
+/// What an admitted item becomes by these options, and by the message that it replaces.
+pub(super) struct Tied {
+    /// When it falls due. That may be now or earlier.
+    pub(super) due: Millis,
+    pub(super) tie: NewTie,
+    pub(super) unique_key: Option<UniqueKey>,
+    /// It is a part that nothing waits for.
+    pub(super) is_late: bool,
+    /// How its parts have ended, if it has some and is due at once.
+    tally: Option<PartTally>,
+}
+
+impl Tied {
+    /// Tells later publishes of it, once it has its delay key.
+    pub(super) fn note(&self, pending: &mut Pending, queue: QueueId, item: &PublishItem, id: MessageId) {
+        if self.tie.latest != 0 || self.tie.set.is_some() {
+            pending.tie_holder(queue, &item.delay_key, Holder { latest: self.tie.latest, set: self.tie.set.clone() });
+        }
+        if let Some(key) = self.unique_key {
+            pending.add_unique(queue, key, id);
+        }
+    }
+
+    /// What stands behind its stored form, and what it adds to the size of the message.
+    pub(super) fn appendix(&self) -> (Vec<u8>, u32) {
+        let mut headers = Vec::new();
+        let size = self.tally.map_or(0, |tally| append_tally(&mut headers, tally));
+        (headers, size + self.tie.set.as_ref().map_or(0, |set| set.tally().bytes()))
+    }
+}
+
+/// Whether an item has one of these options.
+#[inline]
+pub(super) fn are_used(item: &PublishItem) -> bool {
+    item.max_delay_ms.is_some() || !item.unique_key.is_empty() || item.parts.is_some() || item.part.is_some()
+}
+
+/// What they take in a batch at most.
+#[inline]
+pub(super) fn batch_bytes(item: &PublishItem) -> usize {
+    item.parts.as_ref().map_or(0, |parts| TIE_BYTES + parts.group.len() + parts.ended.len())
+        + item.part.as_ref().map_or(0, |part| TIE_BYTES + part.delay_key.len())
+}
+
+/// Appends the headers that say how the parts have ended to a stored form. Returns how many bytes they add to the message's size.
+pub(super) fn append_tally(stored: &mut Vec<u8>, tally: PartTally) -> u32 {
+    let mut size = 0;
+    for (name, number) in PARTS_HEADERS.into_iter().zip([tally.count, tally.acknowledged, tally.failed, tally.missing()]) {
+        let value = number.to_string();
+        stored::header(stored, name, &value);
+        size += name.len() + value.len();
+    }
+    u32::try_from(size).expect("four short headers")
+}
+
+impl Shard {
+    /// Decides on an item that has one of these options. `plain` is the decision without them.
+    #[cold]
+    pub(super) fn admit_tied(
+        &self,
+        pending: &Pending,
+        queue: &Queue,
+        item: &PublishItem,
+        now: Millis,
+        plain: Result<Admission, wire::Error>,
+    ) -> Result<Admission, wire::Error> {
+        check(item)?;
+        if plain.as_ref().is_ok_and(|admission| *admission != Admission::New) {
+            return plain;
+        }
+        if queue.options.mode == Mode::Stream && (!item.unique_key.is_empty() || item.part.is_some()) {
+            let what = if item.part.is_some() { "a part" } else { "a message with a unique key" };
+            let text = format!("`{}` is a stream, whose readers do not settle each message; publish {what} to a queue", queue.name);
+            return Err(invalid(text));
+        }
+        // A duplicate needs no room, so it comes before the limits of the queue.
+        if let Some(key) = self.leader.unique.key_of(item) {
+            if self.wanted_due(queue, item, now) > now {
+                return Err(invalid(
+                    "a message with a unique key cannot be delayed; use a delay key, or the delay 0 if the queue delays its messages",
+                ));
+            }
+            return match (pending.unique(queue.id, key), self.leader.unique.keys.waiting(&self.leader.dispatch, queue, now, key)) {
+                (Some(id), _) => Ok(Admission::DuplicateOfPending { id }),
+                (None, Some((id, seq))) => Ok(Admission::Duplicate { id, seq: Some(seq) }),
+                (None, None) => plain,
+            };
+        }
+        format::check(
+            &self.parts,
+            &self.state,
+            Format::V0_1_1,
+            if item.max_delay_ms.is_some() { "a max_delay" } else { "a set of parts" },
+        )?;
+        let opened = item.parts.as_ref().filter(|parts| parts.ended.is_empty());
+        if let Some(id) = opened.and_then(|parts| queue.tied_holder(pending, now, &item.delay_key).repeated_by(parts.count, &parts.group)) {
+            return Ok(Admission::Duplicate { id, seq: None });
+        }
+        if let Some(part) = &item.part {
+            check_part(&self.state, queue, part, self.awaiting(pending, queue, part, now).map(|(_, set)| set))?;
+        }
+        plain
+    }
+
+    /// What an admitted item becomes. `None`: it has none of these options, and no delay key.
+    #[inline]
+    pub(super) fn tied(&self, pending: &Pending, queue: &Queue, item: &PublishItem, now: Millis, id: MessageId) -> Option<Box<Tied>> {
+        (are_used(item) || !item.delay_key.is_empty()).then(|| self.tie(pending, queue, item, now, id))
+    }
+
+    #[cold]
+    fn tie(&self, pending: &Pending, queue: &Queue, item: &PublishItem, now: Millis, id: MessageId) -> Box<Tied> {
+        let holder = queue.tied_holder(pending, now, &item.delay_key);
+        let (due, latest) = holder.limit(now, self.wanted_due(queue, item, now), item.max_delay_ms);
+        let set = item.parts.as_ref().and_then(|parts| Set::new(id, parts.count, &parts.group, &parts.ended));
+        let part = item.part.as_ref().and_then(|part| {
+            let (queue, _) = self.awaiting(pending, queue, part, now)?;
+            Some(Part { queue, waiting: part.delay_key.as_str().into(), index: part.index, is_dead_letter: false })
+        });
+        let is_late = item.part.is_some() && part.is_none();
+        let (tie, tally) = match due > now {
+            true => (NewTie { latest, set, part }, None),
+            false => (NewTie { latest: 0, set: None, part }, set.map(|set| set.tally())),
+        };
+        Box::new(Tied { due, tie, unique_key: self.leader.unique.key_of(item), is_late, tally })
+    }
+
+    /// When an item is due by its own delay, or by that of its queue.
+    fn wanted_due(&self, queue: &Queue, item: &PublishItem, now: Millis) -> Millis {
+        let delayed = || now.saturating_add(item.delay_ms.unwrap_or(queue.options.delay_ms));
+        item.deliver_at_ms.map_or_else(delayed, |wall| self.clock.when(wall))
+    }
+
+    /// The set that waits for a part of `queue`, and the queue of its message.
+    fn awaiting(&self, pending: &Pending, queue: &Queue, part: &wire::Part, now: Millis) -> Option<(QueueId, Set)> {
+        let queue = if part.queue.is_empty() { queue } else { self.state.queue_named(&part.queue)? };
+        let set = queue.tied_holder(pending, now, &part.delay_key).set?;
+        (part.id.is_empty() || part.id[..] == set.id.0).then_some((queue.id, set))
+    }
+}
+
+/// Checks a part of `queue` against the set that waits for it.
+fn check_part(state: &State, queue: &Queue, part: &wire::Part, set: Option<Set>) -> Result<(), wire::Error> {
+    let waits_in = excerpt(if part.queue.is_empty() { &queue.name } else { &part.queue });
+    let Some(set) = set else {
+        let key = excerpt(&part.delay_key);
+        let text = format!(
+            "no message of queue `{waits_in}` waits for parts under the delay key `{key}`; publish that message first, or it has come already"
+        );
+        return if part.id.is_empty() { Err(ErrorCode::MessageNotFound.with(text).detail("queue", waits_in)) } else { Ok(()) };
+    };
+    let count = set.tally().count;
+    if part.index >= count {
+        return Err(invalid(format!("the part has the index {}, but its message waits for {count} parts; count them from 0", part.index)));
+    }
+    match (queue.groups().len(), &*set.group) {
+        (0, _) | (1, "") => Ok(()),
+        (groups, "") => Err(invalid(format!(
+            "queue `{}` has {groups} groups; publish the waiting message again with the group that ends its parts",
+            queue.name
+        ))),
+        (_, group) => group_of(state, &queue.name, group).map(drop),
+    }
+}
+
+/// Checks the rules that do not depend on the queue.
+fn check(item: &PublishItem) -> Result<(), wire::Error> {
+    let (has_delay_key, is_unique) = (!item.delay_key.is_empty(), !item.unique_key.is_empty());
+    if item.unique_key.len() > UNIQUE_KEY_BYTES_MAX {
+        return Err(invalid(format!("unique_key has {} bytes, at most {UNIQUE_KEY_BYTES_MAX} are allowed", item.unique_key.len())));
+    }
+    let pairs = [
+        (is_unique && has_delay_key, "a message has a unique key or a delay key, not both; a delay key keeps one of a kind too"),
+        (
+            is_unique && item.parts.is_some(),
+            "a message that waits for parts cannot have a unique key; a repeat of it is a duplicate anyway",
+        ),
+        (is_unique && item.part.is_some(), "a part cannot have a unique key, because a duplicate would never end; use an idempotency key"),
+        (item.max_delay_ms.is_some() && !has_delay_key, "max_delay limits how long replacements put a message off; give a delay key too"),
+        (item.max_delay_ms.is_some() && item.parts.is_some(), "a message that waits for parts has no max_delay; its delay is its deadline"),
+    ];
+    if let Some((_, text)) = pairs.into_iter().find(|(is_so, _)| *is_so) {
+        return Err(invalid(text));
+    }
+    if let Some(parts) = &item.parts {
+        check_parts(item, parts)?;
+    }
+    let Some(part) = &item.part else { return Ok(()) };
+    if !(1..=DELAY_KEY_BYTES_MAX).contains(&part.delay_key.len()) {
+        return Err(invalid(format!("a part names its waiting message by a delay key of 1 to {DELAY_KEY_BYTES_MAX} bytes")));
+    }
+    if part.delay_key == item.delay_key {
+        return Err(invalid("a part cannot have the delay key of its waiting message; give it another one, or none"));
+    }
+    check_id(&part.id)
+}
+
+fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Error> {
+    if parts.count > PARTS_MAX {
+        return Err(invalid(format!("{} parts, at most {PARTS_MAX} are allowed; make larger parts", parts.count)));
+    }
+    if !parts.group.is_empty() && !name::is_valid(&parts.group) {
+        return Err(invalid(format!("`{}` cannot be the name of a group; name the group that consumes the parts", excerpt(&parts.group))));
+    }
+    if Set::new(MessageId([0; 16]), parts.count, "", &parts.ended).is_none() {
+        return Err(invalid(format!("`ended` does not fit {} parts; leave it empty unless you restore a dump", parts.count)));
+    }
+    let has_deadline = item.deliver_at_ms.is_some() || item.delay_ms.is_some_and(|ms| ms > 0);
+    match (has_deadline, item.delay_key.is_empty()) {
+        (false, _) if parts.ended.is_empty() => Err(invalid("a message that waits for parts needs a delay, which is its deadline")),
+        (true, true) if parts.ended.is_empty() => Err(invalid("a message that waits for parts needs a delay key, by which they name it")),
+        _ => Ok(()),
+    }
+}
+
+fn invalid(text: impl Into<String>) -> wire::Error {
+    ErrorCode::InvalidArgument.with(text)
+}

@@ -1,0 +1,67 @@
+//! The flags of `publish` that relate a message to others: a longest delay, a unique key, and sets of parts.
+
+use std::time::Duration;
+
+use clap::Args;
+use qwerq::PublishOptions;
+use qwerq_proto::duration;
+use qwerq_proto::parts::PARTS_MAX;
+
+use crate::input::message_option::{parse_part_of, parse_unique_key};
+
+#[derive(Debug, Args)]
+pub(super) struct TieArgs {
+    /// Deliver after this time at the latest, however often the message is replaced
+    #[arg(long, value_name = "DURATION", requires = "delay_key", value_parser = duration::parse)]
+    max_delay: Option<Duration>,
+    /// Store nothing while a message with this key waits and no group has begun it
+    #[arg(long, value_name = "KEY", value_parser = parse_unique_key)]
+    pub(super) unique_key: Option<String>,
+    /// Deliver when this number of parts have ended. --delay is the deadline
+    #[arg(long, value_name = "N", requires = "delay_key", value_parser = clap::value_parser!(u32).range(..=i64::from(PARTS_MAX)))]
+    parts: Option<u32>,
+    /// The consumer group that ends the parts [default: the only group of their queue]
+    #[arg(long, value_name = "GROUP", requires = "parts")]
+    parts_group: Option<String>,
+    /// Publish parts of the message that waits in this queue under this delay key
+    #[arg(long, value_name = "QUEUE/KEY", value_parser = parse_part_of)]
+    part_of: Option<(String, String)>,
+    /// Index of the part, from 0. Further messages of stdin get the next ones [default for stdin: 0]
+    #[arg(long, value_name = "N", requires = "part_of")]
+    part: Option<u32>,
+}
+
+impl TieArgs {
+    /// Whether one message would be a part without an index.
+    pub(super) fn lacks_index(&self) -> bool {
+        self.part_of.is_some() && self.part.is_none()
+    }
+
+    /// What makes a publish a duplicate, for people.
+    pub(super) fn known_by(&self, has_idempotency_key: bool) -> &'static str {
+        match (self.unique_key.is_some(), self.parts.is_some(), has_idempotency_key) {
+            (true, _, false) => "the unique key",
+            (true, _, true) => "the unique key or the idempotency key",
+            (_, true, false) => "the set of parts",
+            (_, true, true) => "the set of parts or the idempotency key",
+            (false, false, _) => "the idempotency key",
+        }
+    }
+
+    /// Adds the flags to the options of a message that has so many others `before` it in the input.
+    pub(super) fn add_to(&self, mut options: PublishOptions, before: u32) -> PublishOptions {
+        if let Some(delay) = self.max_delay {
+            options = options.max_delay(delay);
+        }
+        if let Some(key) = &self.unique_key {
+            options = options.unique_key(key);
+        }
+        if let Some(count) = self.parts {
+            options = options.parts(count, self.parts_group.as_deref());
+        }
+        match &self.part_of {
+            Some((queue, key)) => options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(before), None),
+            None => options,
+        }
+    }
+}
