@@ -51,7 +51,7 @@ fn golden_trees_are_current() {
 #[test]
 fn the_runtimes_wire_messages_are_current() {
     // Pages load wire_pb.ts, so what no client says or reads stays out.
-    const READ_BY_HAND: [&str; 4] = ["SchemaChanged", "PublishAck", "PublishResult", "Deliver"];
+    const READ_BY_HAND: [&str; 5] = ["SchemaChanged", "PublishAck", "PublishResult", "Deliver", "Progress"];
     let runtime = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates/typescript/runtime");
     let files = ["src", "test", "test/support"].into_iter().flat_map(|folder| std::fs::read_dir(runtime.join(folder)).expect("a folder"));
     let written =
@@ -59,17 +59,21 @@ fn the_runtimes_wire_messages_are_current() {
     let code: String = written.map(|path| std::fs::read_to_string(path).expect("a source is text")).collect();
     let named: Vec<_> = code.split(|c: char| !c.is_alphanumeric()).filter_map(|word| word.strip_suffix("Schema")).collect();
     compare_wire("wire_pb.ts", |name| named.contains(&name) && !READ_BY_HAND.contains(&name));
-    // The broker of `testing` writes the messages that clients read by hand.
-    compare_wire("wire_broker_pb.ts", |name| ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header"].contains(&name));
+    // The broker of `testing` needs the messages that clients read and write by hand.
+    compare_wire("wire_broker_pb.ts", |name| {
+        ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header", "Progress"].contains(&name)
+    });
 }
 
 /// Fields that the client has no use for. Most need a feature of HELLO that it does not ask for: an older broker would ignore a filter, and
 /// purge all dead letters.
-const UNUSED_FIELDS: [(&str, &[&str]); 19] = [
+const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("PublishItem", &["attachment"]),
+    ("Parts", &["ended"]),
+    ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
     ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
     ("QueueUpdate", &["labels", "removed_labels"]),
-    ("QueueInfo", &["unmatched", "unmatched_dropped"]),
+    ("QueueInfo", &["unmatched", "unmatched_dropped", "records"]),
     ("Consume", &["filter"]),
     ("Peek", &["start_at", "filter"]),
     ("Fetched", &["searched"]),
@@ -89,7 +93,7 @@ const UNUSED_FIELDS: [(&str, &[&str]); 19] = [
 
 /// Removes the unused fields of a message, and the oneofs that are empty then.
 fn remove_unused_fields(message: &mut prost_types::DescriptorProto) {
-    let Some((_, unused)) = UNUSED_FIELDS.into_iter().find(|(name, _)| *name == message.name()) else { return };
+    let Some((_, unused)) = UNUSED_FIELDS.iter().find(|(name, _)| *name == message.name()) else { return };
     message.field.retain(|field| !unused.contains(&field.name()));
     let all = std::mem::take(&mut message.oneof_decl);
     for index in message.field.iter_mut().filter_map(|field| field.oneof_index.as_mut()) {

@@ -12,13 +12,13 @@ use crate::support;
 const MADE: &str = "Made from the crate qwerq-proto by `cargo xtask bless`.";
 
 /// The messages that the Python client uses. A message stands before those that have a list of it.
-const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error PublishItem Publish PublishResult PublishAck StartAt Reads Consume ConsumeAck \
-    Credit Settle Recall RefusedLease Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel QueueOptions \
-    QueueCreate QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek CancelDelayed DelayedCancelled DeadLetters Redrive \
-    Redriven ClusterMember ClusterStatusResponse";
+const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishItem Publish PublishResult PublishAck StartAt Reads Consume \
+    ConsumeAck Credit Settle Recall RefusedLease Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel \
+    QueueOptions QueueCreate QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek CancelDelayed DelayedCancelled \
+    DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse MessageStatus MessageStatusResponse Progress";
 
 /// The last field that the Python client reads of these messages. It skips the others.
-const PYTHON_LAST_FIELDS: [(&str, u32); 4] = [("PublishItem", 11), ("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
+const PYTHON_LAST_FIELDS: [(&str, u32); 3] = [("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
 
 #[test]
 fn the_typescript_runtimes_opcodes_and_codes_are_current() {

@@ -165,6 +165,8 @@ pub struct QueueView {
     pub schema: String,
     /// The reply's descriptor, of a queue that answers calls.
     pub reply: Option<String>,
+    /// The result's descriptor, of a queue whose handlers return one.
+    pub result: Option<String>,
 }
 
 /// The rpcs of one service.
@@ -250,6 +252,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("errors.ts", include_str!("../typescript/runtime/src/errors.ts")),
     ("exchange.ts", include_str!("../typescript/runtime/src/exchange.ts")),
     ("failure.ts", include_str!("../typescript/runtime/src/failure.ts")),
+    ("features.ts", include_str!("../typescript/runtime/src/features.ts")),
     ("flow_control.ts", include_str!("../typescript/runtime/src/flow_control.ts")),
     ("frame.ts", include_str!("../typescript/runtime/src/frame.ts")),
     ("handlers.ts", include_str!("../typescript/runtime/src/handlers.ts")),
@@ -262,11 +265,14 @@ const RUNTIME: &[(&str, &str)] = &[
     ("log.ts", include_str!("../typescript/runtime/src/log.ts")),
     ("logging.ts", include_str!("../typescript/runtime/src/logging.ts")),
     ("memory_queue.ts", include_str!("../typescript/runtime/src/memory_queue.ts")),
+    ("memory_requests.ts", include_str!("../typescript/runtime/src/memory_requests.ts")),
     ("message_id.ts", include_str!("../typescript/runtime/src/message_id.ts")),
     ("opcode.ts", include_str!("../typescript/runtime/src/opcode.ts")),
     ("otel.ts", include_str!("../typescript/runtime/src/otel.ts")),
     ("outbox.ts", include_str!("../typescript/runtime/src/outbox.ts")),
     ("outbox_row.ts", include_str!("../typescript/runtime/src/outbox_row.ts")),
+    ("parts.ts", include_str!("../typescript/runtime/src/parts.ts")),
+    ("progress.ts", include_str!("../typescript/runtime/src/progress.ts")),
     ("publish.ts", include_str!("../typescript/runtime/src/publish.ts")),
     ("publish_batch.ts", include_str!("../typescript/runtime/src/publish_batch.ts")),
     ("publish_window.ts", include_str!("../typescript/runtime/src/publish_window.ts")),
@@ -277,6 +283,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("reads.ts", include_str!("../typescript/runtime/src/reads.ts")),
     ("request.ts", include_str!("../typescript/runtime/src/request.ts")),
     ("responder.ts", include_str!("../typescript/runtime/src/responder.ts")),
+    ("results.ts", include_str!("../typescript/runtime/src/results.ts")),
     ("retry_key.ts", include_str!("../typescript/runtime/src/retry_key.ts")),
     ("scope.ts", include_str!("../typescript/runtime/src/scope.ts")),
     ("service.ts", include_str!("../typescript/runtime/src/service.ts")),
@@ -285,6 +292,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("session_receivers.ts", include_str!("../typescript/runtime/src/session_receivers.ts")),
     ("shutdown.ts", include_str!("../typescript/runtime/src/shutdown.ts")),
     ("signals.ts", include_str!("../typescript/runtime/src/signals.ts")),
+    ("status.ts", include_str!("../typescript/runtime/src/status.ts")),
     ("subscription.ts", include_str!("../typescript/runtime/src/subscription.ts")),
     ("successors.ts", include_str!("../typescript/runtime/src/successors.ts")),
     ("tcp.ts", include_str!("../typescript/runtime/src/tcp.ts")),

@@ -93,12 +93,16 @@ fn interface() -> String {
 impl Clients<'_> {
     fn queue(&mut self, Member { contract, words }: &Member<'_>) -> QueueView {
         let (queue, message_type) = (&contract.queue, &contract.message_type);
-        let (kind, class, mut arguments, doc) = match &contract.reply_type {
-            None => {
+        let (kind, class, mut arguments, doc) = match (&contract.reply_type, &contract.result_type) {
+            (None, None) => {
                 let doc = format!("Queue `{queue}`, which carries `{message_type}`.");
                 ("queue", "Contract", vec![self.class(message_type)], doc)
             }
-            Some(reply) => {
+            (None, Some(result)) => {
+                let doc = format!("Queue `{queue}`, which carries `{message_type}` with the result `{result}`.");
+                ("queue", "ResultContract", vec![self.class(message_type), self.class(result)], doc)
+            }
+            (Some(reply), _) => {
                 let doc = format!("Queue `{queue}`, which is called with `{message_type}` and replies with `{reply}`.");
                 ("service", "CallContract", vec![self.class(message_type), self.class(reply)], doc)
             }

@@ -99,8 +99,11 @@ fn groups(model: &ClientModel<'_>) -> Vec<GroupView> {
 /// What of the runtime the text names.
 fn runtime_names(contracts: &[QueueContract], runtime: &str, imports: &mut Imports) {
     let mut names = vec![("connectClient", true), ("AnyClient", false), ("Client", false), ("ClientFor", false), ("ConnectOptions", false)];
-    if contracts.iter().any(|contract| contract.reply_type.is_none()) {
+    if contracts.iter().any(|contract| contract.reply_type.is_none() && contract.result_type.is_none()) {
         names.extend([("makeQueue", true), ("Queue", false)]);
+    }
+    if contracts.iter().any(|contract| contract.result_type.is_some()) {
+        names.extend([("makeResultQueue", true), ("ResultQueue", false)]);
     }
     if contracts.iter().any(|contract| contract.reply_type.is_some()) {
         names.extend([("makeService", true), ("Service", false)]);
@@ -133,13 +136,29 @@ fn queue(contract: &QueueContract, name: &str, linked: &Linked, model: &Model, i
     let files = linked.contracts[&contract.queue];
     let schema = imports.value(&model.schema(files.message, &contract.message_type));
     let reply = files.reply.zip(contract.reply_type.as_ref()).map(|(file, name)| imports.value(&model.schema(file, name)));
-    let doc = match &contract.reply_type {
-        None => format!("Queue `{}`, which carries `{}`.", contract.queue, contract.message_type),
-        Some(reply) => format!("Queue `{}`, which is called with `{}` and replies with `{reply}`.", contract.queue, contract.message_type),
+    let result = files.result.zip(contract.result_type.as_ref()).map(|(file, name)| imports.value(&model.schema(file, name)));
+    let doc = match (&contract.reply_type, &contract.result_type) {
+        (None, None) => format!("Queue `{}`, which carries `{}`.", contract.queue, contract.message_type),
+        (None, Some(result)) => {
+            format!("Queue `{}`, which carries `{}` with the result `{result}`.", contract.queue, contract.message_type)
+        }
+        (Some(reply), _) => {
+            format!("Queue `{}`, which is called with `{}` and replies with `{reply}`.", contract.queue, contract.message_type)
+        }
     };
     let fingerprint = contract.fingerprint_hex().unwrap_or_default();
     let reads = contract.reads.as_ref().map(|reads| reads.iter().map(|field| format!("{field:?}")).collect::<Vec<_>>().join(", "));
-    QueueView { doc, name: name.to_owned(), queue: contract.queue.clone(), version: contract.version, fingerprint, reads, schema, reply }
+    QueueView {
+        doc,
+        name: name.to_owned(),
+        queue: contract.queue.clone(),
+        version: contract.version,
+        fingerprint,
+        reads,
+        schema,
+        reply,
+        result,
+    }
 }
 
 /// A property or a class may not begin with a digit, and must be none of the language's words.

@@ -10,7 +10,7 @@ from . import copies as copies  # first, since it may bring the others
 from .admin import Admin, QueueInfo
 from .backoff import Reconnect
 from .client import Client, Connecting, ConnectOptions, connect
-from .contract import CallContract, Contract
+from .contract import CallContract, Contract, ResultContract
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
 from .delivery import Message, StoredMessage
 from .errors import (
@@ -33,14 +33,17 @@ from .handling import Handling
 from .hooks import Attempt, Hooks, Publishing
 from .message_id import MessageId
 from .outbox import QueueOutbox, SyncQueueOutbox
-from .publish import Published, PublishOptions
+from .parts import Part, PartCounts, Parts
+from .progress import Progress
+from .publish import Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
-from .queue import Queue
+from .queue import Queue, ResultQueue
 from .queues import Queues
 from .responder import Request, Responder
 from .service import Service
+from .status import Status
 from .subscription import ConsumeOptions, Offset, Subscription
-from .sync import SyncAdmin, SyncClient, SyncQueue, SyncQueues, SyncService
+from .sync import SyncAdmin, SyncClient, SyncQueue, SyncQueues, SyncResultQueue, SyncService
 from .value_rules import check_value_rules
 from .version import VERSION as __version__
 from .version import require_runtime
@@ -72,9 +75,14 @@ __all__ = [
     "Message",
     "MessageId",
     "Offset",
+    "Part",
+    "PartCounts",
+    "Parts",
+    "Progress",
     "ProtocolError",
     "PublishOptions",
     "Published",
+    "PublishedParts",
     "Publishing",
     "Queue",
     "QueueInfo",
@@ -88,9 +96,12 @@ __all__ = [
     "Reject",
     "Request",
     "Responder",
+    "ResultContract",
+    "ResultQueue",
     "Retry",
     "Service",
     "Snooze",
+    "Status",
     "StoredMessage",
     "Subscription",
     "SyncAdmin",
@@ -98,6 +109,7 @@ __all__ = [
     "SyncQueue",
     "SyncQueueOutbox",
     "SyncQueues",
+    "SyncResultQueue",
     "SyncService",
     "UnavailableError",
     "UnconfirmedError",

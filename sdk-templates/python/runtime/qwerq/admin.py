@@ -52,9 +52,12 @@ class Admin:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def ask(self, code: int, message: Any, expect: int, reply: type[T], *, repeats: bool = False, flow_control: str = "") -> T:
+    async def ask(
+        self, code: int, message: Any, expect: int, reply: type[T], *, repeats: bool = False, flow_control: str = "", needs_0_1_1: str = ""
+    ) -> T:
         """One request and its decoded reply. What repeats may be sent again after a lost connection."""
-        return decode(reply, await self.send(Request(code, encode(message), expect, repeats=repeats, flow_control=flow_control)))
+        request = Request(code, encode(message), expect, repeats=repeats, flow_control=flow_control, needs_0_1_1=needs_0_1_1)
+        return decode(reply, await self.send(request))
 
     async def send(self, request: Request) -> bytes:
         """One request and the payload that answers it."""
@@ -79,6 +82,9 @@ class Admin:
         rate: str | None = None,
         lane_max_in_flight: int | None = None,
         lane_rate: str | None = None,
+        keep_finished: Duration | None = None,
+        keep_finished_bytes: int | None = None,
+        find_by: str | None = None,
     ) -> QueueInfo:
         """Creates a queue; one that exists with the same options is no error. What is None is the broker's default."""
         options = QueueOptions(
@@ -95,11 +101,18 @@ class Admin:
             rate=rate,
             lane_max_in_flight=lane_max_in_flight,
             lane_rate=lane_rate,
+            keep_finished_ms=None if keep_finished is None else milliseconds(keep_finished),
+            keep_finished_bytes=keep_finished_bytes,
+            find_by=find_by,
         )
         has_flow = any(value is not None for value in (lane_by, lane_max_messages, max_in_flight, rate, lane_max_in_flight, lane_rate))
         needs = "lanes and limits of deliveries" if has_flow else ""
+        records = "records of finished messages" if any(value is not None for value in (keep_finished, keep_finished_bytes, find_by)) else ""
         message = QueueCreate(name, options)
-        return _info(await self.ask(opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True, flow_control=needs))
+        info = await self.ask(
+            opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True, flow_control=needs, needs_0_1_1=records
+        )
+        return _info(info)
 
     @watched
     async def delete_queue(self, name: str) -> None:

@@ -98,7 +98,10 @@ async def attempt(
         raise_if_fatal(error)
     else:
         for message in messages:
-            message._settle(ACK)
+            if message._ack is ACK:
+                message._settle(ACK)
+            else:
+                message._ack_result()
 
 
 async def attempt_batch(

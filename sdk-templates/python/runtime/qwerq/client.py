@@ -14,7 +14,7 @@ from .admin import Admin
 from .backoff import Reconnect
 from .connect import Greeting
 from .connection import Connection
-from .contract import CallContract, Contract, MessageType
+from .contract import CallContract, Contract, MessageType, ResultContract
 from .durations import Duration, seconds
 from .errors import ClosedError, QwerqError
 from .event_loop import call_soon
@@ -24,7 +24,7 @@ from .identity import presentable, program, token_of_environment
 from .lease import ACK, RELEASE, Say
 from .publish_window import Window
 from .publisher import Publisher
-from .queue import Queue
+from .queue import Queue, ResultQueue
 from .request import Work
 from .service import Service
 from .signals import stop_on_signals
@@ -145,12 +145,14 @@ class Client:
         return self._connection.state
 
     @overload
-    def queue(self, queue: str) -> Queue[bytes]: ...
+    def queue(self, queue: str) -> ResultQueue[bytes, bytes]: ...
+    @overload
+    def queue(self, queue: ResultContract[M, R]) -> ResultQueue[M, R]: ...
     @overload
     def queue(self, queue: Contract[M]) -> Queue[M]: ...
     def queue(self, queue: str | Contract[Any]) -> Queue[Any]:
         """The queue with that name, whose messages are bytes, or the one that a contract of generated code names."""
-        return Queue(self, queue)
+        return ResultQueue(self, queue) if isinstance(queue, (str, ResultContract)) else Queue(self, queue)
 
     @overload
     def service(self, queue: str) -> Service[bytes, bytes]: ...

@@ -35,6 +35,8 @@ NUMBERS = {
     "message-not-found": 1033,
     "wrong-message-state": 1034,
     "group-not-declared": 1036,
+    "records-off": 1037,
+    "message-failed": 1038,
     "schema-violation": 1101,
     "contract-required": 1102,
     "schema-not-found": 1103,

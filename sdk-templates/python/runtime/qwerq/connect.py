@@ -195,7 +195,7 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         broker_version=ack.broker_version,
         is_cluster=CLUSTER in ack.features,
         has_flow_control=FLOW_CONTROL in ack.features,
-        has_snooze=V0_1_1 in ack.features,
+        has_0_1_1=V0_1_1 in ack.features,
     )
 
 

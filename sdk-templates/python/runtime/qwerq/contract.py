@@ -12,7 +12,7 @@ from .errors import invalid
 from .reads import cut, parts_of
 from .value_rules import check_message
 
-__all__ = ["CallContract", "Contract", "MessageType", "decoder", "encode_message", "type_name"]
+__all__ = ["CallContract", "Contract", "MessageType", "ResultContract", "decoder", "encode_message", "type_name"]
 
 
 class MessageType(Protocol):
@@ -59,18 +59,29 @@ class CallContract(Contract[M], Generic[M, R]):
         """The class of its replies."""
 
 
+class ResultContract(Contract[M], Generic[M, R]):
+    """A queue that carries messages of type `M`, whose handlers return results of type `R`."""
+
+    def __init__(
+        self, queue: str, message: type[M], result: type[R], *, version: int = 0, fingerprint: str = "", reads: Sequence[str] | None = None
+    ) -> None:
+        super().__init__(queue, message, version=version, fingerprint=fingerprint, reads=reads)
+        self.result = result
+        """The class of its results."""
+
+
 def type_name(message: type[Any]) -> str:
     """What the schema calls it."""
     return cast(str, getattr(getattr(message, "DESCRIPTOR", None), "full_name", message.__name__))
 
 
-def encode_message(kind: type[Any], message: MessageType) -> bytes:
+def encode_message(kind: type[Any], message: MessageType, expects: str = "this queue carries") -> bytes:
     """The payload of a message. What cannot be written, or breaks a value rule that is checked, is refused before anything is sent."""
     if not isinstance(message, kind):
         given = type(message).__name__
         if type_name(type(message)) == type_name(kind):
             given = f"the one of {type(message).__module__}; import it from {kind.__module__}"
-        raise TypeError(f"this queue carries {type_name(kind)}, not {given}")
+        raise TypeError(f"{expects} {type_name(kind)}, not {given}")
     check_message(message)
     try:
         payload: bytes = message.SerializeToString()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from asyncio import Future
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from threading import get_ident
@@ -10,12 +11,14 @@ from typing import Any, Generic, TypeVar
 
 from . import opcode, varint
 from .durations import Duration, date, delay_milliseconds, milliseconds, seconds
-from .errors import DecodeError
+from .errors import DecodeError, invalid
 from .event_loop import DONE, call_soon, confirmed
 from .failure import limited
 from .flow_control import PRIORITY_DEFAULT
 from .lease import ACK, HELD, LOST, RELEASE, Lease, Say, snoozed
 from .message_id import MessageId
+from .parts import PartCounts
+from .progress import progress_of
 from .report import warn
 from .unawaited import check_calls
 
@@ -97,6 +100,11 @@ class StoredMessage(Generic[T]):
         return dict(self._headers)
 
     @property
+    def parts(self) -> PartCounts | None:
+        """Of a message that has waited for parts: how they had ended when it fell due."""
+        return PartCounts.of(self.headers)
+
+    @property
     def body(self) -> T:
         """The message. Raises DecodeError when the payload is not what the contract says."""
         body = self._body
@@ -125,6 +133,8 @@ class Message(StoredMessage[T]):
     """
 
     _lease: Lease | None = None
+    _ack: Say = ACK
+    """What is said when the handler has returned."""
 
     @property
     def lease_id(self) -> bytes | None:
@@ -140,6 +150,14 @@ class Message(StoredMessage[T]):
     def is_stale(self) -> bool:
         """Whether the lease is known to have ended before it was settled."""
         return self._lease is not None and self._lease.state == LOST
+
+    def progress(self, percent: float, text: str = "") -> None:
+        """Says how far the work is, from 0 to 100, for whoever asks for the message's `status`.
+
+        Call it as often as you like: four reports a second leave, and the last one follows. Raises `unsupported` if the broker is older than 0.1.1.
+        """
+        if self._lease is not None:
+            self._lease.grant.leases.progress(self._lease, progress_of(percent, text))
 
     def ack(self) -> None:
         """The message is done."""
@@ -193,6 +211,27 @@ class Message(StoredMessage[T]):
         if (monotonic() > lease.ends_at if lease.state == HELD else lease.state == LOST) and say is not RELEASE:
             self._log_too_late(lease)
         leases.settle(lease, say)
+
+    def _returned(self, result: bytes, contract: bytes) -> None:
+        """The handler has returned a result, which leaves with the ack."""
+        if self._lease is None:
+            raise invalid("a reader without a group has no acks")
+        self._ack = Say(opcode.ACK, result=result, contract=contract)
+
+    def _ack_result(self) -> None:
+        """In the event loop, after `_returned`."""
+        lease, queue, what = self._lease, self.queue, f"message {self.id}, attempt {self.attempt}: its result is not confirmed"
+        if lease is not None and lease.state == HELD:
+
+            def tell(answer: Future[None]) -> None:
+                if not answer.cancelled() and answer.exception() is not None:
+                    warn(f"{what}: {answer.exception()}", queue=queue)
+
+            lease.grant.leases.ack_result(lease, self._ack).add_done_callback(tell)
+        elif self.is_stale:
+            self._settle(ACK)  # it says why the lease has ended
+        else:
+            warn(f"{what}: the message was settled before the handler returned", queue=queue)
 
     def _log_too_late(self, lease: Lease) -> None:
         if not lease.is_logged:

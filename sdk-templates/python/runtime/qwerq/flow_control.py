@@ -1,6 +1,6 @@
-"""The feature `flow-control` of HELLO: what needs it, and the error when a broker lacks it. An older broker would ignore the new fields.
+"""The features `flow-control` and `0.1.1` of HELLO: what needs them, and the error when a broker lacks one. It would ignore the new fields.
 
-Only the connection that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
+Only the connection that writes a frame knows its broker, so `session` checks for a feature each time that it sends.
 """
 
 from __future__ import annotations
@@ -17,8 +17,11 @@ __all__ = [
     "LANE_BYTES_MAX",
     "PRIORITY_DEFAULT",
     "PRIORITY_MAX",
+    "SET_OPTIONS",
+    "UNIQUE_KEY_BYTES_MAX",
     "checked_priority",
     "checked_text",
+    "needs_0_1_1",
     "needs_flow_control",
     "unsupported",
 ]
@@ -26,17 +29,26 @@ __all__ = [
 FLOW_CONTROL = "flow-control"
 
 FLOW_OPTIONS = frozenset(("lane", "priority", "delay_key"))
-"""The options of a publish that the feature brings."""
+"""The options of a publish that `flow-control` brings."""
+
+SET_OPTIONS = frozenset(("max_delay", "unique_key", "parts", "part"))
+"""Those that `0.1.1` brings."""
 
 PRIORITY_DEFAULT = 4
 PRIORITY_MAX = 9
 LANE_BYTES_MAX = 128
 DELAY_KEY_BYTES_MAX = 256
+UNIQUE_KEY_BYTES_MAX = 1024
 
 
 def needs_flow_control(options: Mapping[str, object]) -> bool:
     """Whether a broker that ignores the options would do something else. The default values mean the same to every broker."""
     return bool(options.get("lane") or options.get("delay_key")) or options.get("priority") not in (None, PRIORITY_DEFAULT)
+
+
+def needs_0_1_1(options: Mapping[str, object]) -> bool:
+    """The same for the options that `0.1.1` brings."""
+    return any(options.get(name) not in (None, "") for name in SET_OPTIONS)
 
 
 def checked_priority(priority: object) -> int:
@@ -48,7 +60,7 @@ def checked_priority(priority: object) -> int:
 
 
 def checked_text(text: str, what: str, bytes_max: int) -> bytes:
-    """A lane or a delay key as the wire has it."""
+    """A lane or a key as the wire has it."""
     encoded = utf8(text, what)
     if len(encoded) > bytes_max:
         raise invalid(f"{what} has {len(encoded)} bytes; use at most {bytes_max}")

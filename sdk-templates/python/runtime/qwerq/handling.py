@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from asyncio import Future, Task
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import copy_context
 from math import inf
 from time import monotonic
@@ -25,6 +25,7 @@ from .failure import CANCELLED, limited
 from .hooks import Hooks
 from .lease import MAX_LEASE_OVER, SETTLED, Say
 from .report import warn
+from .results import ResultWriter, returning
 from .stack import stack_of_task
 from .subscription import Opened, Subscription
 from .threads import Threads
@@ -68,6 +69,7 @@ class Handling:
         concurrency: int,
         batching: Batching | None = None,
         timeout: float | None = None,
+        results: ResultWriter | None = None,
     ) -> None:
         """For `Queue.handle`."""
         self._connection = connection
@@ -75,7 +77,8 @@ class Handling:
         self._loop = asyncio.get_running_loop()
         self._name = f"qwerq {subscription.queue}"
         self._threads = Threads(self._name, min(concurrency, THREADS_MAX), self._abandon_thread, are_daemons=timeout is not None)
-        self._call = awaited(handler, self._threads)
+        call = awaited(handler, self._threads)
+        self._call: Callable[[Any], Awaitable[Any]] = call if results is None else returning(call, results)
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
         self._batching = batching
         self._timeout = inf if timeout is None else timeout

@@ -8,15 +8,18 @@ from __future__ import annotations
 
 from asyncio import Future, get_running_loop
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from math import inf
 from threading import get_ident
 from time import monotonic
 from typing import NamedTuple
 
-from . import opcode
-from .codec import utf8
+from . import opcode, wire
+from .codec import encode, utf8
 from .durations import milliseconds
 from .errors import DisconnectedError, QwerqError, stale_lease
+from .flow_control import unsupported
+from .progress import Progress, Throttle
 from .report import warn
 from .shutdown import Running
 from .unawaited import watched
@@ -57,6 +60,12 @@ class Say(NamedTuple):
     """Of a NACK: the delivery counts no attempt."""
     stack: str = ""
     """Where the handler has failed."""
+    result: bytes | None = None
+    """Of an ACK: what the handler has returned."""
+    contract: bytes = b""
+    """The fingerprint of the result's contract."""
+    progress: Progress | None = None
+    """Of a PROGRESS."""
 
 
 def snoozed(delay_ms: int) -> Say:
@@ -114,6 +123,8 @@ class Lease:
     """The broker wants its handler cancelled."""
     is_logged: bool = False
     """The log has said that the broker has ended it."""
+    throttle: Throttle | None = None
+    """Takes the reports of its progress, from the first one on."""
 
     def __init__(self, id: bytes, grant: Grant, ends_at: float) -> None:
         self.id = id
@@ -153,6 +164,8 @@ class Note:
 
     def payload(self) -> bytes:
         """The message that says it."""
+        if self.say.progress is not None:
+            return encode(wire.Progress(self.leases[0], False, *self.say.progress))
         out: list[bytes] = []
         if all([len(lease) == LEASE_ID_BYTES for lease in self.leases]):
             if self.leases:
@@ -174,6 +187,10 @@ class Note:
         if self.say.stack:
             stack = self.say.stack.encode()
             rest += b"\x42" + write(len(stack)) + stack
+        if self.say.result is not None:
+            rest += b"\x4a" + write(len(self.say.result)) + self.say.result
+        if self.say.contract:
+            rest += b"\x52" + write(len(self.say.contract)) + self.say.contract
         return b"\x0a\x18".join(out) + rest
 
     def agree(self) -> None:
@@ -192,8 +209,8 @@ class Note:
 class Leases:
     """The leases of one connection."""
 
-    def __init__(self, running: Running, max_lease: float, changed: Callable[[], object]) -> None:
-        """`changed` is called whenever there is something to say or to renew."""
+    def __init__(self, running: Running, max_lease: float, changed: Callable[[], object], report_now: Callable[[], object] | None = None) -> None:
+        """`changed` is called whenever there is something to say or to renew. `report_now` writes it at once; None: the broker knows no progress."""
         # Leases belong to them. Other threads ask the event loop to do what they want done.
         self.loop = get_running_loop()
         self.thread = get_ident()
@@ -201,6 +218,7 @@ class Leases:
         self._running = running
         self.max_lease = max_lease
         self._changed = changed
+        self._report_now = report_now
         self._notes: list[Note] = []
         # Notes without an answer that take further leases.
         self._open: dict[Say, Note] = {}
@@ -280,6 +298,29 @@ class Leases:
         self._remove(lease, SETTLED)
         await self.say_confirmed(say, lease.id)
 
+    def ack_result(self, lease: Lease, say: Say) -> Future[None]:
+        """Acknowledges a lease that is held. Only the answer tells that the broker has refused the result."""
+        self.stop_awaiting(lease)
+        self._remove(lease, SETTLED)
+        return self.say_confirmed(say, lease.id)
+
+    def progress(self, lease: Lease, progress: Progress) -> None:
+        """Reports how far the holder is. Any thread may call this. When the lease has ended, there is nothing to say."""
+        if self._report_now is None:
+            raise unsupported("progress")
+        if lease.throttle is None:
+            # By its id, so that the lease and its throttle are no cycle for the garbage collector.
+            lease.throttle = Throttle(self.loop, self.thread, partial(self._report, lease.id, self._report_now))
+        lease.throttle.report(progress)
+
+    def _report(self, id: bytes, report_now: Callable[[], object], progress: Progress) -> None:
+        if id in self._held:
+            note = Note(Say(opcode.PROGRESS, progress=progress), None)
+            note.leases.append(id)
+            self._notes.append(note)
+            # The handler may block the event loop next.
+            report_now()
+
     def settled_by_id(self, ids: Iterable[bytes]) -> None:
         """Leases are settled by their ids, past their messages: nothing is left to renew, to wait for or to give back."""
         for id in ids:
@@ -306,7 +347,7 @@ class Leases:
         waiter.add_done_callback(_look_at)
         # A confirmation also says that what was said before it has been heard, so it never joins an earlier note.
         last = self._notes[-1] if self._notes else None
-        if last is None or last.waiters is None or last.say != say or len(last.leases) >= NOTE_LEASES_MAX:
+        if last is None or last.waiters is None or last.say != say or say.result is not None or len(last.leases) >= NOTE_LEASES_MAX:
             last = Note(say, [])
             self._notes.append(last)
         assert last.waiters is not None

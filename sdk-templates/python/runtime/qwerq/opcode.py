@@ -112,6 +112,15 @@ MESSAGE_REJECT = 0xC5
 MESSAGE_DROP = 0xC6
 DEAD_LETTERS_BY_ERROR = 0xC8
 DEAD_LETTER_KINDS = 0xC9
+FIND = 0xD0
+FOUND = 0xD1
+MESSAGE_STATUS = 0xD2
+MESSAGE_STATUS_RESPONSE = 0xD3
+PROGRESS = 0xD4
+RECORD_LIST = 0xD5
+RECORDS = 0xD6
+RECORD_GET = 0xD7
+RECORDS_PURGE = 0xD8
 
 _NAMES = {number: name for name, number in list(globals().items()) if name.isupper() and isinstance(number, int)}
 

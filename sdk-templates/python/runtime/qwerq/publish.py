@@ -8,18 +8,19 @@ from __future__ import annotations
 import warnings
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 from uuid import UUID
 
 from . import varint
 from .codec import decode, skip, utf8
 from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import QwerqError, from_wire
-from .flow_control import DELAY_KEY_BYTES_MAX, FLOW_OPTIONS, LANE_BYTES_MAX, checked_priority, checked_text
+from .flow_control import DELAY_KEY_BYTES_MAX, FLOW_OPTIONS, LANE_BYTES_MAX, SET_OPTIONS, UNIQUE_KEY_BYTES_MAX, checked_priority, checked_text
 from .message_id import MessageId
+from .parts import Part, Parts, encode_part, encode_parts
 from .wire import Error
 
-__all__ = ["NO_OPTIONS", "PublishOptions", "Published", "decode_publish_ack", "encode_item"]
+__all__ = ["NO_OPTIONS", "PublishOptions", "Published", "PublishedParts", "decode_publish_ack", "encode_item"]
 
 
 class PublishOptions(TypedDict, total=False):
@@ -45,6 +46,14 @@ class PublishOptions(TypedDict, total=False):
     """Deliver no sooner than then."""
     delay_key: str | None
     """Names a delayed message. It replaces the delayed message with the same key, and `cancel` removes it. At most 256 bytes."""
+    max_delay: Duration | None
+    """With a `delay_key`: the message is due after so long at the latest, however often it is replaced. The first publish fixes that time."""
+    unique_key: str | None
+    """The publish is a duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes. It cannot have a delay."""
+    parts: Parts | None
+    """The message waits for parts. It needs a `delay_key`, and a delay as its deadline. `publish_parts` sets this."""
+    part: Part | None
+    """The message is a part that another one waits for. `publish_parts` sets this."""
     ttl: Duration | None
     """Expire so long after falling due."""
     id: MessageId | UUID | str | None
@@ -76,9 +85,11 @@ class Published:
     schema_version: int = 0
     """The version of the contract that it was accepted under; 0 on a queue without one."""
     duplicate: bool = False
-    """The idempotency key was known, and nothing was stored."""
+    """The idempotency key, the unique key or the set of parts was known, and nothing was stored."""
     replaced: bool = False
     """The message has replaced a delayed one with the same delay key."""
+    late: bool = False
+    """The message is stored, but it is a part that nothing waits for any more."""
     dead_lettered: QwerqError | None = None
     """Set when the message breaks the contract and the queue sends such ones to its dead letter queue: the violation."""
 
@@ -104,6 +115,14 @@ class Published:
 
     def __repr__(self) -> str:
         return f"Published(id={self.id!r}, seq={self.seq}, durability={self.durability!r}, duplicate={self.duplicate})"
+
+
+class PublishedParts(NamedTuple):
+    """The receipts of a set."""
+
+    waiting: Published
+    """That of the message that follows the parts."""
+    parts: list[Published]
 
 
 def _bytes_field(tag: int, value: bytes) -> bytes:
@@ -162,6 +181,15 @@ def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
             out.append(b"\x50" + varint.write(checked_priority(priority)))
         if (delay_key := options.get("delay_key")) is not None:
             out.append(_bytes_field(0x5A, checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX)))
+    if not SET_OPTIONS.isdisjoint(options):
+        if (max_delay := options.get("max_delay")) is not None:
+            out.append(b"\x68" + varint.write(milliseconds(max_delay)))
+        if (unique_key := options.get("unique_key")) is not None:
+            out.append(_bytes_field(0x72, checked_text(unique_key, "the unique key", UNIQUE_KEY_BYTES_MAX)))
+        if (parts := options.get("parts")) is not None:
+            out.append(_bytes_field(0x7A, encode_parts(parts)))
+        if (part := options.get("part")) is not None:
+            out.append(_bytes_field(0x82, encode_part(part)))
     return b"".join(out)
 
 
@@ -222,6 +250,9 @@ def _read_result(data: bytes, at: int, end: int, ack: _Ack) -> Published | Qwerq
         elif tag == 0x38:
             replaced, at = varint.read(data, at)
             published.replaced = replaced != 0
+        elif tag == 0x40:
+            late, at = varint.read(data, at)
+            published.late = late != 0
         else:
             tag, at = varint.read(data, at - 1)
             at = skip(data, at, tag)

@@ -63,6 +63,7 @@ class Receipt:
         "keyed",
         "maybe_stored",
         "messages",
+        "needs_0_1_1",
         "needs_flow_control",
         "queue",
         "retry",
@@ -87,7 +88,7 @@ class Receipt:
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
-        self.needs_flow_control = False
+        self.needs_flow_control = self.needs_0_1_1 = False
         self._generation = generation = queue.generation
         generation.count += 1
         self._result: Published | QwerqError | None = None

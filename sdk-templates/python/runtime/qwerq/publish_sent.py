@@ -19,7 +19,7 @@ from .retry_key import RETRY_BUDGET
 if TYPE_CHECKING:
     from .session import Session
 
-__all__ = ["SentPublish", "in_time", "put_back", "resolve", "resolve_all", "without_flow_control"]
+__all__ = ["SentPublish", "in_time", "put_back", "resolve", "resolve_all", "without_0_1_1", "without_flow_control"]
 
 
 class SentPublish:
@@ -128,6 +128,14 @@ def without_flow_control(work: Work, batch: Batch) -> Batch | None:
         return batch
     error = unsupported("lanes, priorities and delay keys", batch.lost_at is not None)
     return _keep(work, batch, lambda entry: not entry.needs_flow_control, error)
+
+
+def without_0_1_1(work: Work, batch: Batch) -> Batch | None:
+    """The same for the feature `0.1.1`."""
+    if not any([entry.needs_0_1_1 for entry in batch.entries]):
+        return batch
+    error = unsupported("a longest delay, unique keys and parts", batch.lost_at is not None)
+    return _keep(work, batch, lambda entry: not entry.needs_0_1_1, error)
 
 
 def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool], error: QwerqError | None = None) -> Batch | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, cast
 from uuid import UUID
 
@@ -14,26 +14,31 @@ from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, 
 from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
-from .errors import QwerqError, checked_count, invalid
+from .errors import DecodeError, QwerqError, checked_count, invalid
 from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
 from .handling import Batching, Handling
 from .message_id import MessageId
-from .publish import NO_OPTIONS, Published, PublishOptions
+from .parts import Part, Parts
+from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, with_places
 from .request import Request
+from .results import ResultWriter
+from .status import Status, finished, status_of
 from .subscription import ConsumeOptions, StartAt, Subscription, wire_start_at
 from .unawaited import watched
-from .wire import CancelDelayed, DelayedCancelled, Fetch, Reads
+from .wire import CancelDelayed, DelayedCancelled, Fetch, MessageStatus, MessageStatusResponse, Reads
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from .client import Client
 
-__all__ = ["BatchItem", "Queue", "payload_of"]
+__all__ = ["BatchItem", "Queue", "ResultQueue", "payload_of", "result_writer"]
 
 T = TypeVar("T")
+F = TypeVar("F")
+R = TypeVar("R")
 
 BatchItem: TypeAlias = T | tuple[T, PublishOptions]
 """A message of a batch: by itself, or together with its options, which come before those of the batch."""
@@ -106,6 +111,46 @@ class Queue(Generic[T]):
         """Publishes all or none, in one frame. Raises the refusal of the message that was to blame."""
         return await self._client._publisher.publish_atomic(self.name, self._fingerprint, self._outgoing(messages, options))
 
+    @watched
+    async def publish_parts(
+        self,
+        messages: Iterable[BatchItem[T]],
+        queue: Queue[F],
+        message: F,
+        *,
+        deadline: Duration,
+        group: str | None = None,
+        timeout: Duration | None = None,
+        **options: Unpack[PublishOptions],
+    ) -> PublishedParts:
+        """Publishes `messages` as parts, and to `queue` a message that follows when `group` has ended all of them, or else at the deadline.
+
+        The options are those of that message. It needs a `delay_key`, which names the set. An idempotency key also holds for the parts. `timeout`
+        limits each of the two steps. BatchError says that some parts were refused; the message then waits for them. After any error or a crash,
+        repeat the whole call: each part counts once.
+        """
+        delay_key, key = options.get("delay_key"), options.get("idempotency_key")
+        if not delay_key:
+            raise invalid("a set of parts needs a `delay_key` as its name")
+        if wrong := [name for name in ("delay", "deliver_at", "parts") if options.get(name) is not None]:
+            raise TypeError(f"`publish_parts` sets `{wrong[0]}` by itself; leave it out")
+        outgoing: list[Outgoing] = []
+        # A part that cannot be written ends the call before a message waits for it.
+        for one in self._outgoing(messages, NO_OPTIONS):
+            if isinstance(one, QwerqError):
+                raise one
+            outgoing.append(one)
+        options["delay"], options["parts"] = deadline, Parts(len(outgoing), group or "")
+        publisher = self._client._publisher
+        waiting = await publisher.publish(queue.name, queue._fingerprint, queue._encode(message), options, timeout)
+        if waiting.dead_lettered is not None:
+            raise waiting.dead_lettered
+        named: list[Outgoing] = [
+            (payload, {"idempotency_key": f"{key}/{index}" if key else None, **own, "part": Part(delay_key, index, queue.name, waiting.id)})
+            for index, (payload, own) in enumerate(outgoing)
+        ]
+        return PublishedParts(waiting, all_of(await publisher.publish_batch(self.name, self._fingerprint, named, timeout)))
+
     def _outgoing(self, messages: Iterable[BatchItem[T]], options: PublishOptions) -> Iterator[Outgoing | QwerqError]:
         for one in with_places(messages, options):
             if isinstance(one, QwerqError):
@@ -142,6 +187,45 @@ class Queue(Generic[T]):
         cancelled = await self._client.admin.ask(opcode.CANCEL_DELAYED, cancel, opcode.DELAYED_CANCELLED, DelayedCancelled, flow_control=what)
         return cancelled.removed
 
+    @watched
+    async def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[object]:
+        """Where the newest message with that id stands: in that group, or in the queue's only one, or in `default`.
+
+        A message that has ended is known while the queue keeps its record (`keep_finished`).
+        """
+        return await self._status(MessageStatus(self.name, MessageId.of(id), group or ""))
+
+    @watched
+    async def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> object:
+        """Waits until the message is acknowledged, and returns its result; None: the ack had none. It goes on after a lost connection.
+
+        Raises RefusedError (`message-failed` with the dead letter's error, `message-not-found`, `records-off`) or UnavailableError (`timeout`).
+        Neither that nor a cancellation affects the message.
+        """
+        question = MessageStatus(self.name, MessageId.of(id), group or "", waits=True)
+        # The program may have chosen the id, and not awaited the publish.
+        return await finished(MessageId.of(id), seconds(timeout), lambda: self._status(question), lambda: self._client._publisher.answered(self.name))
+
+    async def _status(self, question: MessageStatus) -> Status[Any]:
+        answer = await self._client.admin.ask(
+            opcode.MESSAGE_STATUS,
+            question,
+            opcode.MESSAGE_STATUS_RESPONSE,
+            MessageStatusResponse,
+            repeats=True,
+            needs_0_1_1="the status of a message",
+        )
+        return status_of(answer, self._decode_result)
+
+    def _decode_result(self, result: bytes) -> Any:
+        kind = _result_type(self.contract)
+        if kind is None:
+            return result
+        try:
+            return decoder(kind)(result)
+        except Exception as error:
+            raise DecodeError(f"the result (queue {self.name})", type_name(kind), error) from error
+
     def consume(self, **options: Unpack[ConsumeOptions]) -> Subscription[T]:
         """Opens a subscription: `async for message in queue.consume(group="billing")`. What is wrong with it is raised where it is iterated.
 
@@ -149,10 +233,11 @@ class Queue(Generic[T]):
         """
         return self._subscribe(options, adaptive=False)
 
-    def _subscribe(self, options: ConsumeOptions, *, adaptive: bool) -> Subscription[T]:
+    def _subscribe(self, options: ConsumeOptions, *, adaptive: bool, needs_0_1_1: str = "") -> Subscription[T]:
         options = self._with_reads(options)
         source = self._source(options.get("reads"))
-        return Subscription(self._client._connection, self._client._next_number(), source, self._fingerprint, options, adaptive=adaptive)
+        number = self._client._next_number()
+        return Subscription(self._client._connection, number, source, self._fingerprint, options, adaptive=adaptive, needs_0_1_1=needs_0_1_1)
 
     def handle(self, handler: Callable[[Message[T]], Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Handling:
         """Gives each message to a function, `concurrency` at once, and settles it by how that ends; see `Worker.handler`."""
@@ -173,14 +258,23 @@ class Queue(Generic[T]):
         options.setdefault("prefetch", min(65_536, 2 * size * (options.get("concurrency") or 1)))
         return self._handle(handler, options, Batching(size, seconds(wait)), timeout)
 
-    def _handle(self, handler: Callable[[Any], Any], options: ConsumeOptions, batching: Batching | None, timeout: Duration | None) -> Handling:
+    def _handle(
+        self,
+        handler: Callable[[Any], Any],
+        options: ConsumeOptions,
+        batching: Batching | None,
+        timeout: Duration | None,
+        results: ResultWriter | None = None,
+    ) -> Handling:
         checked_handler(handler)
         limit = None if timeout is None else seconds(timeout)
         if limit == 0:
             raise invalid("the timeout of a handler cannot be 0; None sets no limit")
         concurrency = options.get("concurrency") or 1
-        subscription = self._subscribe(options, adaptive=batching is None and options.get("prefetch") is None)
-        return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit)
+        # An older broker would take the ack and drop the result.
+        needs = "" if results is None else "results"
+        subscription = self._subscribe(options, adaptive=batching is None and options.get("prefetch") is None, needs_0_1_1=needs)
+        return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit, results)
 
     @watched
     async def fetch(
@@ -245,3 +339,37 @@ class Queue(Generic[T]):
 
     def __repr__(self) -> str:
         return f"<Queue {self.name!r} of {self._message_type}>"
+
+
+class ResultQueue(Queue[T], Generic[T, R]):
+    """A queue whose handlers return results of type `R`. Without a contract they are bytes."""
+
+    if TYPE_CHECKING:
+
+        async def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[R]:
+            """See `Queue.status`."""
+            ...
+
+        async def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> R | None:
+            """See `Queue.wait`."""
+            ...
+
+    def process(
+        self, handler: Callable[[Message[T]], R | Awaitable[R | None] | None], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+    ) -> Handling:
+        """As `handle`, and what the function returns is the message's result; see `Worker.process`."""
+        return self._handle(handler, options, None, timeout, result_writer(self.contract))
+
+
+def _result_type(contract: Contract[Any] | None) -> type[Any] | None:
+    return getattr(contract, "result", None)
+
+
+def result_writer(contract: Contract[Any] | None) -> ResultWriter:
+    """How the results of a queue are written. Raises TypeError if its contract has none."""
+    if contract is None:
+        return ResultWriter(payload_of)
+    kind = _result_type(contract)
+    if kind is None:
+        raise TypeError(f"the contract of queue {contract.queue} has no result; use `handler`, or give it one and run `qwer-q gen` again")
+    return ResultWriter(lambda result: encode_message(kind, result, "the contract's result is"), contract.fingerprint)

@@ -47,6 +47,8 @@ class Receiver(Protocol):
     number: int
     was_open: bool
     """The broker has agreed once."""
+    needs_0_1_1: str
+    """What of it needs a broker with the feature `0.1.1`; empty: nothing."""
 
     @property
     def queue(self) -> str:
@@ -116,9 +118,19 @@ class Work:
 class Request:
     """A request and who waits for its reply."""
 
-    __slots__ = ("expect", "flow_control", "id", "is_cancelled", "may_wait", "opcode", "payload", "refusals", "repeats", "reply")
+    __slots__ = ("expect", "flow_control", "id", "is_cancelled", "may_wait", "needs_0_1_1", "opcode", "payload", "refusals", "repeats", "reply")
 
-    def __init__(self, opcode: int, payload: bytes, expect: int, *, repeats: bool = False, may_wait: bool = False, flow_control: str = "") -> None:
+    def __init__(
+        self,
+        opcode: int,
+        payload: bytes,
+        expect: int,
+        *,
+        repeats: bool = False,
+        may_wait: bool = False,
+        flow_control: str = "",
+        needs_0_1_1: str = "",
+    ) -> None:
         self.opcode = opcode
         self.payload = payload
         self.expect = expect
@@ -128,6 +140,8 @@ class Request:
         self.may_wait = may_wait
         # What of it needs a broker with the feature `flow-control`; empty: nothing.
         self.flow_control = flow_control
+        # The same for the feature `0.1.1`.
+        self.needs_0_1_1 = needs_0_1_1
         # How often the broker has answered `overloaded`.
         self.refusals = 0
         self.is_cancelled = False

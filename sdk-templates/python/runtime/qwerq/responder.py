@@ -81,6 +81,7 @@ class Responder:
         """For `Client.serve`."""
         self.number = number
         self.was_open = False
+        self.needs_0_1_1 = ""
         self.queue = queue
         self._connection = connection
         self._contract = contract

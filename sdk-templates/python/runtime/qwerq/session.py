@@ -21,7 +21,7 @@ from .flow_control import unsupported
 from .frame import Frame, encode_frame
 from .lease import ACK, Leases, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
-from .publish_sent import SentPublish, in_time, put_back, resolve_all, without_flow_control
+from .publish_sent import SentPublish, in_time, put_back, resolve_all, without_0_1_1, without_flow_control
 from .report import warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
@@ -82,8 +82,8 @@ class Agreed:
     """The broker is a node of a cluster, so that another one may take over."""
     has_flow_control: bool
     """The broker knows lanes, priorities, limits and delay keys."""
-    has_snooze: bool
-    """The broker counts no attempt for a snooze."""
+    has_0_1_1: bool
+    """The broker knows snoozes, results, unique keys and parts."""
 
 
 @dataclass(frozen=True)
@@ -105,7 +105,7 @@ class Session(asyncio.Protocol):
         self.agreed = link.agreed
         # Where the broker was reached.
         self.address = link.address
-        self.leases = Leases(work.running, max_lease, self.wake)
+        self.leases = Leases(work.running, max_lease, self.wake, self.catch_up if link.agreed.has_0_1_1 else None)
         # Requests that the next connection sends again.
         self.again: list[Request] = []
         self.batches: list[tuple[PublishQueue, Batch]] = []
@@ -211,6 +211,9 @@ class Session(asyncio.Protocol):
 
     def open(self, receiver: Receiver) -> None:
         """Opens a subscription."""
+        if receiver.needs_0_1_1 and not self.agreed.has_0_1_1:
+            _SentConsume(receiver).refused(self, unsupported(receiver.needs_0_1_1))
+            return
         self._send(opcode.CONSUME, encode(receiver.consume()), _SentConsume(receiver))
         self.wake()
 
@@ -309,7 +312,7 @@ class Session(asyncio.Protocol):
         self._arm()
 
     def _say(self, note: Note) -> None:
-        if note.say.snooze and not self.agreed.has_snooze:
+        if note.say.snooze and not self.agreed.has_0_1_1:
             note.say = note.say._replace(reason=SNOOZE_COUNTS)
             if not self.work.is_warned_of_snooze:
                 self.work.is_warned_of_snooze = True
@@ -331,7 +334,9 @@ class Session(asyncio.Protocol):
             if not self._may_send():
                 return
             del self.work.requests[request]
-            if request.flow_control and not self.agreed.has_flow_control:
+            if request.needs_0_1_1 and not self.agreed.has_0_1_1:
+                request.fail(unsupported(request.needs_0_1_1))
+            elif request.flow_control and not self.agreed.has_flow_control:
                 request.fail(unsupported(request.flow_control))
             elif len(request.payload) + 4 > self.agreed.max_frame_bytes:
                 request.fail(too_large(len(request.payload), self.agreed.max_frame_bytes - 4))
@@ -352,6 +357,8 @@ class Session(asyncio.Protocol):
                 continue
             queues.append(queue)
             batch = in_time(self.work, batch)
+            if batch is not None and not agreed.has_0_1_1:
+                batch = without_0_1_1(self.work, batch)
             if batch is not None and not agreed.has_flow_control:
                 batch = without_flow_control(self.work, batch)
             if batch is None:

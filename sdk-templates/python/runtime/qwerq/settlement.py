@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from . import opcode
+from .contract import MessageType, decoder
 from .lease import Say
+from .progress import Progress
 
 if TYPE_CHECKING:
-    from .stand_in import Sent
+    from .stand_in_messages import Sent
 
 __all__ = ["Outcome", "outcome_of"]
+
+M = TypeVar("M", bound=MessageType)
 
 
 @dataclass(frozen=True)
@@ -29,6 +33,16 @@ class Outcome:
     """Where the handler has failed."""
     published: Sequence[Sent] = field(default=(), compare=False, repr=False)
     """Of `testing.handle` and `handle_batch`: what was published while the handler ran."""
+    result: bytes | None = field(default=None, compare=False, repr=False)
+    """What a handler of `process` has returned; `body` decodes it."""
+    progress: Sequence[Progress] = field(default=(), compare=False, repr=False)
+    """The reports that have left the handler. Of `testing.handle` and its like: all that it has made."""
+
+    def body(self, kind: type[M]) -> M:
+        """The message that the result is. Raises ValueError if there is none."""
+        if self.result is None:
+            raise ValueError(f"there is no result: {self!r}")
+        return decoder(kind)(self.result)
 
     @property
     def acked(self) -> bool:
@@ -54,7 +68,7 @@ class Outcome:
 _SETTLEMENTS = {opcode.ACK: "acked", opcode.NACK: "retried", opcode.REJECT: "rejected", opcode.RELEASE: "released"}
 
 
-def outcome_of(say: Say, published: Sequence[Sent] = ()) -> Outcome:
+def outcome_of(say: Say, published: Sequence[Sent] = (), progress: Sequence[Progress] = ()) -> Outcome:
     """What the client has said."""
     delay = None if say.delay_ms is None else say.delay_ms / 1000
-    return Outcome("snoozed" if say.snooze else _SETTLEMENTS[say.opcode], say.reason, delay, say.stack, published)
+    return Outcome("snoozed" if say.snooze else _SETTLEMENTS[say.opcode], say.reason, delay, say.stack, published, say.result, progress)

@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from time import time
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from . import opcode, wire
 from .attempt import awaited
@@ -19,43 +19,34 @@ from .client import Client
 from .codec import decode, encode
 from .codes import NUMBERS
 from .connect import Link
-from .contract import MessageType, decoder
+from .errors import RefusedError
 from .failure import wire_error
 from .flow_control import PRIORITY_DEFAULT
 from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
 from .lease import Say
+from .message_id import MessageId
+from .progress import Progress
 from .session import Agreed
 from .settlement import Outcome, outcome_of
+from .stand_in_messages import Kept, Messages, Sent
 from .varint import write
 from .worker import client_in_test
 
 __all__ = ["Sent", "StandIn", "current_stand_in"]
 
-M = TypeVar("M", bound=MessageType)
-
 current_stand_in: ContextVar[StandIn | None] = ContextVar("qwerq stand-in", default=None)
 """The one whose `async with` the test is in."""
 
 
-@dataclass(frozen=True)
-class Sent:
-    """A message that was published."""
+@dataclass
+class _Lent:
+    """A delivery."""
 
-    queue: str
-    payload: bytes
-    headers: Mapping[str, str]
-    ordering_key: str
-    idempotency_key: str
-    delay: float | None
-    """In seconds."""
-    lane: str = ""
-    priority: int = PRIORITY_DEFAULT
-    delay_key: str = ""
-
-    def body(self, kind: type[M]) -> M:
-        """The message that the payload is."""
-        return decoder(kind)(self.payload)
+    outcome: Future[Outcome]
+    kept: Kept | None
+    """Its message, if that was published."""
+    reports: list[Progress]
 
 
 class StandIn:
@@ -68,11 +59,10 @@ class StandIn:
         self._hooks = hooks
         self.published: list[Sent] = []
         """What was published, in order."""
-        # With their ids.
-        self._delayed: list[tuple[bytes, Sent]] = []
+        self._messages = Messages()
         self._services = dict(services or {})
         self._subscriptions: dict[str, int] = {}
-        self._lent: dict[bytes, Future[Outcome]] = {}
+        self._lent: dict[bytes, _Lent] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._waiting: dict[str, list[bytes]] = {}
         self._refused: dict[str, wire.Error] = {}
@@ -95,8 +85,8 @@ class StandIn:
 
     @property
     def delayed(self) -> list[Sent]:
-        """The delayed messages that were neither replaced nor cancelled, in order. No time passes, so none of them falls due."""
-        return [sent for _, sent in self._delayed]
+        """The delayed messages that were neither replaced nor cancelled, in order. No time passes, so only parts make one due."""
+        return self._messages.delayed
 
     def refuse(self, queue: str, code: str, message: str) -> None:
         """Answers whoever publishes to the queue, or consumes it, with that error."""
@@ -117,22 +107,51 @@ class StandIn:
         priority: int = PRIORITY_DEFAULT,
         delay_key: str = "",
     ) -> Outcome:
-        """Gives a message, or a payload, to whoever consumes the queue, and tells what becomes of it."""
+        """Gives a message, or a payload, to whoever consumes the queue, and tells what becomes of it.
+
+        One of `published` comes as it was published, also if it is delayed. Its `status` follows, and a part counts for its set.
+        """
+        kept, id = None, os.urandom(16)
+        if isinstance(message, Sent):
+            kept = self._kept(queue, message.id)
+            kept.state, attempt = "in-flight", max(attempt, kept.attempt)
+            headers, lane, priority, delay_key = kept.headers(), message.lane, message.priority, message.delay_key
+            id, message = message.id, message.payload
         payload = message if isinstance(message, bytes) else message.SerializeToString()
         lease = os.urandom(24)
         delivered = b"".join(
             (
                 _field(1, lease) + b"\x10" + write(len(self._lent)) + b"\x18" + write(attempt) + b"\x28" + write(3_600_000),
-                _field(6, os.urandom(16)) + b"\x38" + write(int(time() * 1000)),
+                _field(6, id) + b"\x38" + write(int(time() * 1000)),
                 *(_field(9, encode(wire.Header(name, value))) for name, value in (headers or {}).items()),
                 _field(11, lane.encode()) + b"\x60" + write(priority) + _field(13, delay_key.encode()),
                 _field(15, payload),
             )
         )
-        self._lent[lease] = asyncio.get_running_loop().create_future()
+        lent = self._lent[lease] = _Lent(asyncio.get_running_loop().create_future(), kept, [])
         self._waiting.setdefault(queue, []).append(delivered)
         self._send(queue)
-        return await self._lent[lease]
+        return await lent.outcome
+
+    def progress(self, sent: Sent, percent: int, text: str = "") -> None:
+        """Acts as a handler of another service that works on one of `published`."""
+        kept = self._kept(sent.queue, sent.id)
+        kept.state, kept.progress = "in-flight", Progress(percent, text)
+
+    def ack(self, sent: Sent, result: Any = None) -> None:
+        """Acts as a handler that returns that result: a message, bytes or None."""
+        payload = result if result is None or isinstance(result, bytes) else result.SerializeToString()
+        self._kept(sent.queue, sent.id).settle(Outcome("acked", result=payload))
+
+    def reject(self, sent: Sent, reason: str) -> None:
+        """Acts as a handler that makes a dead letter of it."""
+        self._kept(sent.queue, sent.id).settle(Outcome("rejected", reason))
+
+    def _kept(self, queue: str, id: MessageId) -> Kept:
+        kept = self._messages.find(queue, id)
+        if kept is None:
+            raise ValueError(f"queue {queue} has no message {id}: it was published elsewhere, replaced or cancelled")
+        return kept
 
     def _send(self, queue: str) -> None:
         number = self._subscriptions.get(queue)
@@ -147,7 +166,12 @@ class StandIn:
             self._transport.say(opcode.PUBLISH_ACK, id, encode(self._publish(decode(wire.Publish, frame.payload))))
         elif frame.opcode == opcode.CANCEL_DELAYED:
             cancel = decode(wire.CancelDelayed, frame.payload)
-            self._transport.say(opcode.DELAYED_CANCELLED, id, encode(wire.DelayedCancelled(self._remove(cancel.queue, cancel.delay_key, cancel.id))))
+            removed = self._messages.remove(cancel.queue, cancel.delay_key, cancel.id)
+            self._transport.say(opcode.DELAYED_CANCELLED, id, encode(wire.DelayedCancelled(removed)))
+        elif frame.opcode == opcode.MESSAGE_STATUS:
+            self._status(frame)
+        elif frame.opcode == opcode.PROGRESS:
+            self._progress(decode(wire.Progress, frame.payload))
         elif frame.opcode == opcode.CONSUME:
             consume = decode(wire.Consume, frame.payload)
             if consume.queue in self._refused:
@@ -177,32 +201,39 @@ class StandIn:
             if publish.queue in self._refused:
                 ack.results.append(wire.PublishResult(error=self._refused[publish.queue]))
                 continue
-            id = item.id or os.urandom(16)
-            ack.results.append(wire.PublishResult(id, len(self.published), replaced=self._remove(publish.queue, item.delay_key, b"")))
-            headers = {header.name: header.value for header in item.headers}
-            delay = None if item.delay_ms is None else item.delay_ms / 1000
-            priority = PRIORITY_DEFAULT if item.priority is None else item.priority
-            sent = Sent(publish.queue, item.payload, headers, item.ordering_key, item.idempotency_key, delay, item.lane, priority, item.delay_key)
-            self.published.append(sent)
-            if delay or (item.deliver_at_ms or 0) > time() * 1000:
-                self._delayed.append((id, sent))
+            try:
+                result, sent = self._messages.add(publish.queue, item)
+            except RefusedError as error:
+                result, sent = wire.PublishResult(error=_refusal(error)), None
+            ack.results.append(result)
+            if sent is not None:
+                self.published.append(sent)
         return ack
 
-    def _remove(self, queue: str, delay_key: str, id: bytes) -> bool:
-        """Takes out the delayed message of the queue that has this delay key or this id, and says whether there was one."""
-        for place, (own, sent) in enumerate(self._delayed):
-            if sent.queue == queue and (sent.delay_key == delay_key != "" or own == id):
-                del self._delayed[place]
-                return True
-        return False
+    def _status(self, frame: Frame) -> None:
+        try:
+            answer = self._messages.status(decode(wire.MessageStatus, frame.payload))
+            self._transport.say(opcode.MESSAGE_STATUS_RESPONSE, frame.request_id, encode(answer))
+        except RefusedError as error:
+            self._transport.say(opcode.ERROR, frame.request_id, encode(_refusal(error)))
+
+    def _progress(self, report: wire.Progress) -> None:
+        lent = self._lent.get(report.lease_id)
+        if lent is not None and not lent.outcome.done():
+            lent.reports.append(Progress(report.percent, report.text))
+            if lent.kept is not None:
+                lent.kept.progress = lent.reports[-1]
 
     def _settle(self, frame: Frame) -> None:
         settle = decode(wire.Settle, frame.payload)
         if frame.opcode != opcode.EXTEND_VISIBILITY:
+            say = Say(frame.opcode, settle.reason, settle.delay_ms, snooze=settle.snooze, stack=settle.stack, result=settle.result)
             for lease in settle.lease_ids:
                 lent = self._lent.get(lease)
-                if lent is not None and not lent.done():
-                    lent.set_result(outcome_of(Say(frame.opcode, settle.reason, settle.delay_ms, snooze=settle.snooze, stack=settle.stack)))
+                if lent is not None and not lent.outcome.done():
+                    lent.outcome.set_result(outcome_of(say, progress=lent.reports))
+                    if lent.kept is not None:
+                        lent.kept.settle(lent.outcome.result())
         if settle.confirm:
             answer = opcode.EXTEND_VISIBILITY_ACK if frame.opcode == opcode.EXTEND_VISIBILITY else opcode.SETTLED
             self._transport.say(answer, frame.request_id, encode(wire.Settled(len(settle.lease_ids))))
@@ -219,6 +250,10 @@ class StandIn:
         except Exception as error:
             response.error = wire_error(error)
         self._transport.say(opcode.CALL_RESPONSE, id, encode(response))
+
+
+def _refusal(error: RefusedError) -> wire.Error:
+    return wire.Error(error.number, error.code, error.message, dict(error.details))
 
 
 def _make_current(broker: StandIn | None) -> None:

@@ -131,11 +131,20 @@ class Subscription(Generic[T]):
     """
 
     def __init__(
-        self, connection: Connection, number: int, source: Source, contract: bytes, options: ConsumeOptions, *, adaptive: bool = False
+        self,
+        connection: Connection,
+        number: int,
+        source: Source,
+        contract: bytes,
+        options: ConsumeOptions,
+        *,
+        adaptive: bool = False,
+        needs_0_1_1: str = "",
     ) -> None:
         """For `Client.consume`. With `adaptive` the broker may hold back messages that no handler is ready for."""
         self.number = number
         self.was_open = False
+        self.needs_0_1_1 = needs_0_1_1
         self.group = options.get("group") or ""
         """The group that it consumes in, as the broker says; empty for a reader without one."""
         self._connection = connection

@@ -16,27 +16,29 @@ from uuid import UUID
 from .admin import Admin
 from .background import Background, Borrowed
 from .client import Client, ConnectOptions
-from .contract import CallContract, Contract, MessageType
+from .contract import CallContract, Contract, MessageType, ResultContract
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
 from .delivery import Message
 from .durations import Duration
 from .errors import ClosedError, QwerqError
 from .event_loop import call_soon
 from .message_id import MessageId
-from .publish import Published, PublishOptions
-from .queue import BatchItem, Queue
+from .publish import Published, PublishedParts, PublishOptions
+from .queue import BatchItem, Queue, ResultQueue
 from .service import CALL_TIMEOUT, Service
 from .signals import is_in_signal_handler, stop_on_signals
+from .status import Status
 from .subscription import ConsumeOptions, StartAt
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["SyncAdmin", "SyncClient", "SyncQueue", "SyncQueues", "SyncService"]
+__all__ = ["SyncAdmin", "SyncClient", "SyncQueue", "SyncQueues", "SyncResultQueue", "SyncService"]
 
 M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 T = TypeVar("T")
+F = TypeVar("F")
 I = TypeVar("I")  # noqa: E741
 O = TypeVar("O")  # noqa: E741
 P = ParamSpec("P")
@@ -101,12 +103,14 @@ class SyncClient:
         return SyncAdmin(self)
 
     @overload
-    def queue(self, queue: str) -> SyncQueue[bytes]: ...
+    def queue(self, queue: str) -> SyncResultQueue[bytes, bytes]: ...
+    @overload
+    def queue(self, queue: ResultContract[M, R]) -> SyncResultQueue[M, R]: ...
     @overload
     def queue(self, queue: Contract[M]) -> SyncQueue[M]: ...
     def queue(self, queue: str | Contract[Any]) -> SyncQueue[Any]:
         """See `Client.queue`."""
-        return SyncQueue(self, queue)
+        return SyncResultQueue(self, queue) if isinstance(queue, (str, ResultContract)) else SyncQueue(self, queue)
 
     @overload
     def service(self, queue: str) -> SyncService[bytes, bytes]: ...
@@ -213,6 +217,34 @@ class SyncQueue(Generic[T]):
         messages = list(messages)
         return self._client.run(lambda client: self._on(client).publish_atomic(messages, **options))
 
+    def publish_parts(
+        self,
+        messages: Iterable[BatchItem[T]],
+        queue: SyncQueue[F],
+        message: F,
+        *,
+        deadline: Duration,
+        group: str | None = None,
+        timeout: Duration | None = None,
+        **options: Unpack[PublishOptions],
+    ) -> PublishedParts:
+        """Publishes `messages` as parts, and to `queue` a message that follows when all of them have ended, or else at the deadline."""
+        messages = list(messages)
+        return self._client._background().run(
+            lambda client: self._on(client).publish_parts(
+                messages, queue._on(client), message, deadline=deadline, group=group, timeout=timeout, **options
+            ),
+            timeout,
+        )
+
+    def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[object]:
+        """Where the newest message with that id stands."""
+        return self._client.run(lambda client: self._on(client).status(id, group=group))
+
+    def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> object:
+        """Waits until the message is acknowledged, and returns its result if it has one."""
+        return self._client._background().run(lambda client: self._on(client).wait(id, timeout, group=group), timeout)
+
     def cancel(self, delay_key: str) -> bool:
         """Removes the delayed message with that delay key, and says whether there was one."""
         return self._client.run(lambda client: self._on(client).cancel(delay_key))
@@ -271,6 +303,27 @@ class SyncQueue(Generic[T]):
     def redrive(self, **chosen: Unpack[DeadLetterFilter]) -> Redriven:
         """Sends dead letters back to the group that each comes from."""
         return self._client.run(lambda client: self._on(client).redrive(**chosen))
+
+
+class SyncResultQueue(SyncQueue[T], Generic[T, O]):
+    """A queue whose handlers return results of type `O`. See `ResultQueue`."""
+
+    if TYPE_CHECKING:
+
+        def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[O]:
+            """Where the newest message with that id stands."""
+            ...
+
+        def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> O | None:
+            """Waits until the message is acknowledged, and returns its result if it has one."""
+            ...
+
+    def process(self, handler: Callable[[Message[T]], O | None], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> None:
+        """Gives each message to the function, in other threads, until the client is closed. What the function returns is the message's result."""
+        try:
+            self._client.run(lambda client: ResultQueue[T, O](client, self._queue).process(handler, timeout=timeout, **options).wait())
+        except ClosedError:
+            pass  # that is how it ends
 
 
 def aiter_of(iterable: Any) -> AsyncIterator[Any]:

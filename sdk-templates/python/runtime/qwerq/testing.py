@@ -22,17 +22,21 @@ from . import opcode, varint
 from .attempt import attempt as run_attempt
 from .attempt import attempt_batch, awaited
 from .codec import utf8
-from .contract import decoder, type_name
+from .contract import ResultContract, decoder, type_name
 from .delivery import Message, Source, raw
 from .flow_control import PRIORITY_DEFAULT
 from .hooks import Hooks
-from .lease import Leases, Say
+from .lease import Lease, Leases, Say
+from .parts import PartCounts
+from .progress import Progress
+from .queue import payload_of, result_writer
 from .responder import Request
+from .results import ResultWriter, returning
 from .settlement import Outcome, outcome_of
 from .shutdown import Running
 from .stand_in import Sent, StandIn, current_stand_in
 
-__all__ = ["Outcome", "Sent", "StandIn", "call", "handle", "handle_batch", "message"]
+__all__ = ["Outcome", "Sent", "StandIn", "call", "handle", "handle_batch", "message", "process"]
 
 T = TypeVar("T")
 
@@ -48,6 +52,7 @@ def message(
     priority: int = PRIORITY_DEFAULT,
     delay_key: str = "",
     seq: int = 0,
+    parts: PartCounts | None = None,
     kind: type[Any] | None = None,
 ) -> Message[T]:
     """A message as a handler gets it. A body of bytes is a payload, which `kind` decodes, if it is given: so that it may be a broken one."""
@@ -64,7 +69,7 @@ def message(
     made._published_at = varint.write(int(time() * 1000))
     for name, value in (headers or {}).items():
         utf8(value, f"the header `{name}`")
-    made._headers = tuple((headers or {}).items())
+    made._headers = tuple({**(headers or {}), **(parts.headers() if parts else {})}.items())
     return made
 
 
@@ -76,6 +81,25 @@ async def handle(
     call = awaited(handler)
     [outcome] = await _settled([made], hooks, lambda: run_attempt(hooks, "test", [made], call, made))
     return outcome
+
+
+async def process(
+    handler: Callable[[Message[T]], Any],
+    body: T | Message[T] | bytes,
+    contract: ResultContract[Any, Any] | None = None,
+    *,
+    hooks: Sequence[Hooks] = (),
+    **about: Any,
+) -> Outcome:
+    """As `handle`, for a handler that returns a result: `outcome.body(Report)`. With a contract a result of another type is rejected."""
+    made = _message(body, None if contract is None else contract.message, **about)
+    call = returning(awaited(handler), ResultWriter(_any_result) if contract is None else result_writer(contract))
+    [outcome] = await _settled([made], hooks, lambda: run_attempt(hooks, "test", [made], call, made))
+    return outcome
+
+
+def _any_result(result: Any) -> bytes:
+    return cast(bytes, result.SerializeToString()) if hasattr(result, "SerializeToString") else payload_of(result)
 
 
 async def handle_batch(
@@ -101,6 +125,17 @@ async def _broker(hooks: Sequence[Hooks] = ()) -> AsyncGenerator[StandIn]:
             yield broker
 
 
+class _Leases(Leases):
+    """No time passes in a test, so every report of progress is kept."""
+
+    def __init__(self, changed: Callable[[], object]) -> None:
+        super().__init__(Running(), float("inf"), changed)
+        self.reports: dict[bytes, list[Progress]] = {}
+
+    def progress(self, lease: Lease, progress: Progress) -> None:
+        self.reports.setdefault(lease.id, []).append(progress)
+
+
 async def _settled(messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act: Callable[[], Any]) -> list[Outcome]:
     """Lends the messages to a handler, and reads what was said about them."""
     said: dict[bytes, Say] = {}
@@ -113,7 +148,7 @@ async def _settled(messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act
             note.agree()
 
     loop = asyncio.get_running_loop()
-    leases = Leases(Running(), float("inf"), lambda: loop.call_soon(hear))
+    leases = _Leases(lambda: loop.call_soon(hear))
     for made, lease in zip(messages, leases.hold([made._id for made in messages], 1, 0.0)):
         made._lease = lease
     async with _broker(hooks) as broker:
@@ -122,7 +157,7 @@ async def _settled(messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act
         # What the handler has submitted goes out.
         await asyncio.sleep(0)
     hear()
-    return [outcome_of(said[made._id], broker.published[before:]) for made in messages]
+    return [outcome_of(said[made._id], broker.published[before:], leases.reports.get(made._id, ())) for made in messages]
 
 
 async def call(handler: Callable[[Request[Any]], Any], body: Any, *, headers: Mapping[str, str] | None = None, timeout: float = 30.0) -> Any:

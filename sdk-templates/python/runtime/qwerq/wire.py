@@ -30,7 +30,12 @@ __all__ = [
     "Header",
     "Hello",
     "HelloAck",
+    "MessageStatus",
+    "MessageStatusResponse",
+    "Part",
+    "Parts",
     "Peek",
+    "Progress",
     "Publish",
     "PublishAck",
     "PublishItem",
@@ -99,6 +104,21 @@ class Error:
 
 
 @dataclass
+class Parts:
+    count: int = 0
+    group: str = ""
+    ended: bytes = b""
+
+
+@dataclass
+class Part:
+    queue: str = ""
+    delay_key: str = ""
+    index: int = 0
+    id: bytes = b""
+
+
+@dataclass
 class PublishItem:
     payload: bytes = b""
     headers: list[Header] = field(default_factory=list[Header])
@@ -111,6 +131,11 @@ class PublishItem:
     lane: str = ""
     priority: int | None = None
     delay_key: str = ""
+    attachment: bytes = b""
+    max_delay_ms: int | None = None
+    unique_key: str = ""
+    parts: Parts | None = None
+    part: Part | None = None
 
 
 @dataclass
@@ -130,6 +155,7 @@ class PublishResult:
     error: Error | None = None
     dead_lettered: bool = False
     replaced: bool = False
+    late: bool = False
 
 
 @dataclass
@@ -196,6 +222,8 @@ class Settle:
     waiting: bool = False
     snooze: bool = False
     stack: str = ""
+    result: bytes | None = None
+    contract: bytes = b""
 
 
 @dataclass
@@ -315,6 +343,9 @@ class QueueOptions:
     groups: str | None = None
     dead_letter_queue: str | None = None
     on_unmatched: str | None = None
+    keep_finished_ms: int | None = None
+    keep_finished_bytes: int | None = None
+    find_by: str | None = None
 
 
 @dataclass
@@ -446,3 +477,38 @@ class ClusterStatusResponse:
     purged_index: int = 0
     healing: bool = False
     members: list[ClusterMember] = field(default_factory=list[ClusterMember])
+
+
+@dataclass
+class MessageStatus:
+    queue: str = ""
+    id: bytes = b""
+    group: str = ""
+    waits: bool = False
+
+
+@dataclass
+class MessageStatusResponse:
+    state: str = ""
+    outcome: str = ""
+    group: str = ""
+    attempt: int = 0
+    percent: int | None = None
+    progress_text: str = ""
+    result: bytes | None = None
+    result_version: int = 0
+    error: str = ""
+    reason: str = ""
+    withheld: bool = False
+    published_at_ms: int = 0
+    due_at_ms: int | None = None
+    ended_at_ms: int | None = None
+    note: str = ""
+
+
+@dataclass
+class Progress:
+    lease_id: bytes = b""
+    confirm: bool = False
+    percent: int = 0
+    text: str = ""

@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, overload
 
 from .attempt import checked_handler
 from .client import Client, ConnectOptions, connect
-from .contract import CallContract, Contract, MessageType
+from .contract import CallContract, Contract, MessageType, ResultContract
 from .delivery import Message
 from .durations import Duration
 from .event_loop import call_soon
 from .handling import Handling
+from .queue import result_writer
 from .report import warn
 from .responder import Request, Responder
 from .signals import stop_on_signals
@@ -66,6 +67,19 @@ class _Answering(Protocol[I, O]):
     def __call__(self, function: Callable[[Request[I]], Awaitable[O]], /) -> Callable[[Request[I]], Awaitable[O]]: ...
     @overload
     def __call__(self, function: Callable[[Request[I]], O], /) -> Callable[[Request[I]], O]: ...
+
+
+class _Processing(Protocol[I, O]):
+    """A decorator for a function that handles `I` and returns the result `O`, or None. The function keeps its type."""
+
+    @overload
+    def __call__(self, function: Callable[[Message[I]], Coroutine[Any, Any, O]], /) -> Callable[[Message[I]], Coroutine[Any, Any, O]]: ...
+    @overload
+    def __call__(self, function: Callable[[Message[I]], Awaitable[O | None]], /) -> Callable[[Message[I]], Awaitable[O | None]]: ...
+    @overload
+    def __call__(self, function: Callable[[Message[I]], O], /) -> Callable[[Message[I]], O]: ...
+    @overload
+    def __call__(self, function: Callable[[Message[I]], O | None], /) -> Callable[[Message[I]], O | None]: ...
 
 
 class Worker:
@@ -149,6 +163,24 @@ class Worker:
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
             self._begins.append(lambda client: client.queue(queue).handle(function, timeout=timeout, **options))
+            return function
+
+        return register
+
+    @overload
+    def process(self, queue: str, *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> _Processing[bytes, bytes]: ...
+    @overload
+    def process(self, queue: ResultContract[M, R], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> _Processing[M, R]: ...
+    def process(self, queue: str | ResultContract[Any, Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Any:
+        """As `handler`, and what the function returns is the message's result, for `wait` and `status`. None is an ack without one.
+
+        A result of another type, or one above 64 KiB, makes a dead letter at once, because a retry would do the work again.
+        """
+        result_writer(None if isinstance(queue, str) else queue)
+
+        def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+            checked_handler(function)
+            self._begins.append(lambda client: client.queue(queue).process(function, timeout=timeout, **options))
             return function
 
         return register

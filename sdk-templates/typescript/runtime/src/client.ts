@@ -13,26 +13,42 @@ import { type ConnectionState, Connection } from "./connection.js";
 import { type Fields, checkMillis, encode, encodeExactly, millis } from "./encode.js";
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { reasonOf } from "./failure.js";
-import { checkKeyToCancel } from "./flow_control.js";
+import { type Need, V0_1_1 } from "./features.js";
+import { FLOW_CONTROL, checkKeyToCancel } from "./flow_control.js";
+import type { Cancellation } from "./handlers.js";
 import { type Say, oldSnooze } from "./lease.js";
 import type { Warner } from "./log.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { Outbox, watched } from "./outbox.js";
+import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import { type Identity, programIdentity } from "./identity.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type OutMessage, Publisher, type Receipt } from "./publisher.js";
 import type { Reply, Request } from "./request.js";
 import { type CallContext, Responder, type ServeOptions } from "./responder.js";
+import { type Processed, RAW_RESULTS, RESULTS, returning } from "./results.js";
 import { prepareScopes } from "./scope.js";
 import { addressesOf } from "./addresses.js";
 import { Loop, TIMER_MS_MAX } from "./shutdown.js";
 import type { Hooks } from "./hooks.js";
 import { closeOnSignals } from "./signals.js";
+import { type Limit, type Status, type StatusOptions, finished, statusOf } from "./status.js";
 import { type ConsumeOptions, type StartAt, Subscription, wireStartAt } from "./subscription.js";
 import { type Dial, dial } from "./transport.js";
 import { Window } from "./publish_window.js";
-import { CallResponseSchema, CallSchema, CancelDelayedSchema, DelayedCancelledSchema, FetchSchema, SettleSchema, type Settled, SettledSchema } from "./wire_pb.js";
+import {
+  CallResponseSchema,
+  CallSchema,
+  CancelDelayedSchema,
+  DelayedCancelledSchema,
+  FetchSchema,
+  MessageStatusResponseSchema,
+  MessageStatusSchema,
+  SettleSchema,
+  type Settled,
+  SettledSchema,
+} from "./wire_pb.js";
 
 /** The version of this runtime, which the broker shows. */
 export const VERSION: string = "0.1.1";
@@ -266,6 +282,48 @@ export class Client implements AsyncDisposable {
   }
 
   /**
+   * Publishes parts to a queue, and a message that follows when all of them have ended, or else at the deadline. Throws a BatchError when some
+   * parts were refused; the message then waits for them. After any error or a crash, repeat the whole call: each part counts once.
+   */
+  publishParts(queue: string, parts: Iterable<OutMessage>, then: { queue: string; payload: Uint8Array }, options: PartsOptions): Promise<PublishedParts> {
+    const follower = { queue: then.queue, contract: NO_CONTRACT, content: then.payload };
+    return watched(() => publishSet(this, { queue, contract: NO_CONTRACT, content: parts }, follower, options));
+  }
+
+  /** Where the newest message with that id stands. A message that has ended is known while the queue keeps its record (`keep_finished`). */
+  status(queue: string, id: string, options?: StatusOptions): Promise<Status<Uint8Array>>;
+  /** @internal */
+  status<R>(queue: string, id: string, options: StatusOptions | undefined, decode: Decode<R>, wait?: Limit): Promise<Status<R>>;
+  async status(queue: string, id: string, { group, signal }: StatusOptions = {}, decode: Decode<unknown> = raw, wait?: Limit): Promise<Status<unknown>> {
+    const question = encodeExactly(MessageStatusSchema, { queue, id: parseId(id), group, waits: wait !== undefined });
+    const options: AskOptions = { safe: true, needs: [V0_1_1, "the status of a message"], signal, timeout: wait };
+    const { payload } = await this.#ask(Opcode.MessageStatus, question, Opcode.MessageStatusResponse, options);
+    return statusOf(fromBinary(MessageStatusResponseSchema, payload), decode);
+  }
+
+  /**
+   * Waits until the message is acknowledged, and resolves with its result; `undefined`: the ack had none. It goes on after a lost connection.
+   * Throws RefusedError (`message-failed` with the dead letter's error, `message-not-found`, `records-off`) or UnavailableError (`timeout`).
+   */
+  wait(queue: string, id: string, timeoutMs: number, options?: StatusOptions): Promise<Uint8Array | undefined>;
+  /** @internal */
+  wait<R>(queue: string, id: string, timeoutMs: number, options: StatusOptions | undefined, decode: Decode<R>): Promise<R | undefined>;
+  wait(queue: string, id: string, timeoutMs: number, options?: StatusOptions, decode: Decode<unknown> = raw): Promise<unknown> {
+    const ask = (limit: Limit): Promise<Status<unknown>> => this.status(queue, id, options, decode, limit);
+    // The program may have chosen the id, and not awaited the publish.
+    return finished(id, timeoutMs, ask, this.#publisher.unanswered.answered(queue), [options?.signal, this.ended]);
+  }
+
+  /** As `consume(queue, options).forEach(handler)`, and what the handler returns is the message's result. */
+  async process(
+    queue: string,
+    handler: (message: Delivery<Uint8Array>, cancellation: Cancellation) => Processed<Uint8Array>,
+    options?: ConsumeOptions,
+  ): Promise<void> {
+    return this.consume(queue, { ...options, needs: RESULTS }).forEach(returning(handler, RAW_RESULTS));
+  }
+
+  /**
    * Removes the delayed message with that delay key. `true`: it is removed, and nobody gets it. `false`: the queue has no such message, or the
    * message is due already. It first waits for the results of this client's earlier publishes to the queue. Await it before you use the key again.
    *
@@ -285,7 +343,7 @@ export class Client implements AsyncDisposable {
   async #cancel(cancel: { queue: string; delayKey?: string; id?: Uint8Array }): Promise<boolean> {
     await this.#publisher.unanswered.answered(cancel.queue);
     // It is not safe to repeat: a second request would answer `false` for a message that the first one has removed.
-    const options = { flowControl: "cancelling a delayed message" };
+    const options: AskOptions = { needs: [FLOW_CONTROL, "cancelling a delayed message"] };
     const { payload } = await this.#ask(Opcode.CancelDelayed, encodeExactly(CancelDelayedSchema, cancel), Opcode.DelayedCancelled, options);
     return fromBinary(DelayedCancelledSchema, payload).removed;
   }
@@ -405,9 +463,9 @@ export class Client implements AsyncDisposable {
     expect: number,
     reply: O,
     safe: boolean,
-    flowControl?: string,
+    needs?: Need,
   ): Promise<MessageShape<O>> {
-    const { payload } = await this.#ask(opcode, encodeExactly(schema, message), expect, { safe, flowControl });
+    const { payload } = await this.#ask(opcode, encodeExactly(schema, message), expect, { safe, needs });
     return fromBinary(reply, payload);
   }
 
@@ -445,7 +503,7 @@ export class Client implements AsyncDisposable {
         expect,
         safe: options.safe,
         mayWait: options.mayWait,
-        flowControl: options.flowControl,
+        needs: options.needs,
         refused: 0,
         resolve(reply) {
           over();
@@ -482,9 +540,9 @@ export type Handler<T> = (request: T, context: CallContext) => Uint8Array | Prom
 interface AskOptions {
   safe?: boolean;
   mayWait?: boolean;
-  flowControl?: string | undefined;
+  needs?: Need | undefined;
   signal?: AbortSignal | undefined;
-  timeout?: { ms: number; error: () => QwerqError };
+  timeout?: Limit | undefined;
 }
 
 function sayOf(settlement: Settlement): Say {

@@ -31,6 +31,8 @@ export type BrokerErrorCode =
   | "message-not-found"
   | "wrong-message-state"
   | "group-not-declared"
+  | "records-off"
+  | "message-failed"
   | "schema-violation"
   | "contract-required"
   | "schema-not-found"

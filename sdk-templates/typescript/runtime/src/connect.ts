@@ -4,6 +4,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 
 import { encode } from "./encode.js";
 import { ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, fromWire } from "./errors.js";
+import { V0_1_1 } from "./features.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import { FRAME_BYTES_BEFORE_HELLO, type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import * as Opcode from "./opcode.js";
@@ -31,9 +32,6 @@ const SOON_MS = 1_000;
 
 /** What this client would like of the broker: to know whether it is a node of a cluster. */
 const CLUSTER = "cluster";
-
-/** The feature for all that the release 0.1.1 adds to the protocol. */
-export const V0_1_1 = "0.1.1";
 
 /** What one attempt needs to know. */
 export interface HelloOptions {
@@ -220,7 +218,7 @@ function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
     session: ack.session,
     brokerVersion: ack.brokerVersion,
     cluster: ack.features.includes(CLUSTER),
-    flowControl: ack.features.includes(FLOW_CONTROL),
+    features: ack.features,
     snooze: ack.features.includes(V0_1_1),
   };
 }

@@ -2,12 +2,14 @@
 
 import type { Arrival } from "./delivery_decoder.js";
 import { checkMillis, delay } from "./encode.js";
+import { invalid } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Handlers, Run } from "./handlers.js";
 import type { Lease, Say } from "./lease.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
+import { type PartCounts, partCounts } from "./parts.js";
 import type { Loop } from "./shutdown.js";
 
 /** Turns a payload into what the holder sees. */
@@ -90,6 +92,11 @@ export class StoredMessage<T> {
     return this.#arrival.delayKey || undefined;
   }
 
+  /** Of a message that has waited for parts: how they had ended when it fell due. */
+  get parts(): PartCounts | undefined {
+    return partCounts(this.headers);
+  }
+
   /** Streams: so many messages before this one were removed by retention before the group saw them. */
   get skipped(): bigint {
     return this.#arrival.skipped;
@@ -113,6 +120,8 @@ export class Delivery<T> extends StoredMessage<T> {
   /** The broker wants to hear when the program takes it. */
   readonly #reportsBegun: boolean;
   readonly #lease: Lease | undefined;
+  /** The ack with the handler's result. */
+  #returned: Say | undefined;
 
   constructor(queue: string, arrival: Arrival, decode: Decode<T>, lease: Lease | undefined) {
     super(queue, arrival, decode);
@@ -171,9 +180,36 @@ export class Delivery<T> extends StoredMessage<T> {
     }
   }
 
+  /** @internal The handler has returned a result, which leaves with the ack. */
+  returned(result: Uint8Array, contract: Uint8Array): void {
+    if (this.#lease === undefined) {
+      throw invalid("a reader without a group has no acks");
+    }
+    if (this.held) {
+      this.#returned = { opcode: Opcode.Ack, result, contract };
+    } else {
+      this.#resultLost("the message was settled, or its lease had ended, before the handler returned");
+    }
+  }
+
+  /**
+   * Says how far the work is, from 0 to 100, for whoever asks for the message's `status`. Call it as often as you like: four reports a second
+   * leave, and the last one follows. Throws `unsupported` if the broker is older than 0.1.1.
+   */
+  progress(percent: number, text = ""): void {
+    this.#lease?.leases.progress(this.#lease, percent, text);
+  }
+
   /** The message is done. It rides in a shared frame; nothing is waited for. */
   ack(): void {
-    this.#settle({ opcode: Opcode.Ack });
+    const returned = this.#returned;
+    if (returned === undefined) {
+      this.#settle({ opcode: Opcode.Ack });
+    } else {
+      this.#returned = undefined;
+      // Only the answer tells that the broker has refused a result.
+      this.#settleConfirmed(returned).catch((error: unknown) => this.#resultLost(reasonOf(error)));
+    }
   }
 
   /** The message is done; resolves when that is durable. */
@@ -236,6 +272,10 @@ export class Delivery<T> extends StoredMessage<T> {
       this.#lease?.leases.warn(this.#lease, "the queue's retry_backoff applies", "the delay of a retry is no number");
     }
     return say;
+  }
+
+  #resultLost(why: string): void {
+    this.#lease?.leases.warn(this.#lease, why, "a result is not confirmed");
   }
 
   #settle(say: Say): void {

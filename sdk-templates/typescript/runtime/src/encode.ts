@@ -68,6 +68,14 @@ export function delay(ms: number | undefined): bigint | undefined {
   return whole >= 0 ? BigInt(whole) : undefined;
 }
 
+/** Refuses a number that is negative or has a fraction. */
+export function wholeNumber<N extends number | bigint>(name: string, value: N): N {
+  if (!(value >= 0 && Number.isInteger(Number(value)))) {
+    throw invalid(`${name} is ${value}, not a whole number from 0`);
+  }
+  return value;
+}
+
 /** The most messages or calls that the broker gives at once. */
 const AT_ONCE_MAX = 65_536;
 

@@ -36,8 +36,8 @@ export interface Agreed {
   readonly brokerVersion: string;
   /** The broker is a node of a cluster, so that another one may take over. */
   readonly cluster: boolean;
-  /** The broker knows lanes, priorities, limits and delay keys. */
-  readonly flowControl: boolean;
+  /** What the broker knows beyond the first release; see `features`. */
+  readonly features: readonly string[];
   /** The broker counts no attempt for a snooze. */
   readonly snooze: boolean;
 }

@@ -98,7 +98,8 @@ function isError(thrown: unknown): thrown is Error {
   return thrown instanceof Error || Object.prototype.toString.call(thrown) === "[object Error]";
 }
 
-function limited(text: string, bytesMax: number): string {
+/** The beginning of a text that has at most so many bytes. */
+export function limited(text: string, bytesMax: number): string {
   const { read } = new TextEncoder().encodeInto(text, new Uint8Array(bytesMax));
   return text.slice(0, read);
 }

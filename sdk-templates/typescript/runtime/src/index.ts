@@ -1,4 +1,4 @@
-// The runtime as users see it. Generated code sits on `makeQueue` and `makeService`.
+// The runtime as users see it. Generated code sits on `makeQueue`, `makeResultQueue` and `makeService`.
 
 export { Admin, type DeadLetterChoice, type QueueOptionsInit } from "./admin.js";
 export type { ReconnectOptions } from "./backoff.js";
@@ -38,12 +38,16 @@ export type { Cancellation, HandlerLimit } from "./handlers.js";
 export { type Attempt, type HookFunctions, Hooks, type Publishing } from "./hooks.js";
 export type { Warner } from "./log.js";
 export type { OutboxOptions } from "./outbox_row.js";
+export type { Part, PartCounts, Parts, PartsOptions, PublishedParts } from "./parts.js";
+export type { Progress } from "./progress.js";
 export type { HeadersInit, Published, PublishOptions } from "./publish.js";
 export type { OutMessage, Receipt } from "./publisher.js";
-export { type BatchItem, type ContractInfo, Queue, makeQueue } from "./queue.js";
+export { type BatchItem, type ContractInfo, Queue, ResultQueue, makeQueue, makeResultQueue } from "./queue.js";
 export { type QueueOutbox, makeOutbox } from "./queue_outbox.js";
 export { type CallContext, CallError, Responder, type ServeOptions } from "./responder.js";
+export type { Processed } from "./results.js";
 export { type Service, makeService } from "./service.js";
+export type { Status, StatusOptions } from "./status.js";
 export { type ConsumeOptions, type Opened, type StartAt, Subscription } from "./subscription.js";
 export type { Transaction as OutboxTransaction } from "./transaction.js";
 export { type Dial, type Transport, type TransportEvents, dial } from "./transport.js";

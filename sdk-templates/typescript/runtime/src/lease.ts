@@ -6,10 +6,12 @@
 import type { Arrival } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { DisconnectedError, invalid, staleLease } from "./errors.js";
+import { type Need, V0_1_1, lacks, unsupported } from "./features.js";
 import type { Handlers, Run } from "./handlers.js";
 import { type Log, seconds } from "./log.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
+import { throttled } from "./progress.js";
 import type { Loop } from "./shutdown.js";
 import { type Recall, SettleSchema } from "./wire_pb.js";
 
@@ -37,6 +39,8 @@ export const CONSUMER_ENDED = "the consumer ended before it had settled the mess
 /** `Settle.lease_ids`: the field's number times eight, plus 2. */
 const LEASE_IDS_FIELD_TAG = 0x0a;
 
+const PROGRESS: Need = [V0_1_1, "progress"];
+
 /** What is said about leases: the opcode that says it, and fields of SETTLE. */
 export interface Say {
   readonly opcode: number;
@@ -47,6 +51,9 @@ export interface Say {
   readonly waiting?: boolean | undefined;
   readonly snooze?: boolean | undefined;
   readonly stack?: string | undefined;
+  /** Of an ACK: what the handler has returned, and the fingerprint of its contract. */
+  readonly result?: Uint8Array;
+  readonly contract?: Uint8Array;
 }
 
 /** A hold on a message. */
@@ -73,6 +80,8 @@ export interface Lease {
   run: Run | undefined;
   /** Its delivery, until the garbage collector is asked to watch that. */
   unwatched: object | undefined;
+  /** Takes the reports of its progress, from the first one on. */
+  report?: (percent: number, text: string) => void;
 }
 
 /** How a lease came: by a subscription, or by a fetch, whose messages have an array in common. */
@@ -105,13 +114,17 @@ export class Leases {
   readonly #maxLeaseMs: number;
   readonly #log: Log;
   readonly #changed: () => void;
+  readonly #features: readonly string[];
+  readonly #sayNow: () => void;
   #notes: Note[] = [];
   #sweepDue: number | undefined;
   #closed = false;
   #hasWithdrawn = false;
 
-  /** `changed` is called whenever there is something to say or to renew. */
-  constructor(maxLeaseMs: number, log: Log, changed: () => void) {
+  /** `changed` is called whenever there is something to say or to renew. `sayNow` writes it at once, to a broker with those features. */
+  constructor(maxLeaseMs: number, log: Log, changed: () => void, features: readonly string[] = [], sayNow: () => void = changed) {
+    this.#features = features;
+    this.#sayNow = sayNow;
     this.#log = log;
     this.#maxLeaseMs = maxLeaseMs;
     this.#changed = changed;
@@ -204,6 +217,22 @@ export class Leases {
         reject(staleLease());
       }
     });
+  }
+
+  /** Reports how far the holder is. When the lease has ended, there is nothing to say. */
+  progress(lease: Lease, percent: number, text: string): void {
+    if (lacks(this.#features, PROGRESS)) {
+      throw unsupported(PROGRESS);
+    }
+    lease.report ??= throttled((progress) => {
+      if (lease.state === "held") {
+        // PROGRESS has the fields of SETTLE: `percent` has the number of `delay_ms`, and `text` that of `reason`.
+        this.#write({ opcode: Opcode.Progress, delayMs: BigInt(progress.percent), reason: progress.text }, lease.id, undefined);
+        // The handler may block the event loop next.
+        this.#sayNow();
+      }
+    });
+    lease.report(percent, text);
   }
 
   /** Leases are settled by their ids, past their deliveries: nothing is left to renew, to wait for or to give back. */
@@ -468,7 +497,11 @@ export function leaveLoop(lease: Lease): void {
   lease.loop = undefined;
 }
 
+/** Whether one frame can say both. A result and a report are about one lease each. */
 function sameSay(a: Say, b: Say): boolean {
+  if (a.result !== undefined || b.result !== undefined || a.opcode === Opcode.Progress) {
+    return false;
+  }
   const sameFailure = a.delayMs === b.delayMs && a.reason === b.reason && a.snooze === b.snooze && a.stack === b.stack;
   return a.opcode === b.opcode && sameFailure && a.visibilityTimeoutMs === b.visibilityTimeoutMs && a.waiting === b.waiting;
 }

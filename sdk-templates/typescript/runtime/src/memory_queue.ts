@@ -1,7 +1,8 @@
 // A queue in memory: its messages, its groups, and what became of each message in each of them. For `testing`; knows no connection.
 
 import { PRIORITY_DEFAULT } from "./flow_control.js";
-import type { Delivered } from "./wire_pb.js";
+import type { Progress } from "./progress.js";
+import type { Delivered, Parts } from "./wire_pb.js";
 
 /** A message, without what belongs to one delivery of it. */
 export type Stored = Pick<Delivered, "id" | "seq" | "publishedAtMs" | "headers" | "orderingKey" | "lane" | "priority" | "delayKey" | "payload">;
@@ -15,6 +16,29 @@ export interface Added {
   readonly seq?: bigint;
   readonly duplicate?: boolean;
   readonly replaced?: boolean;
+  readonly late?: boolean;
+}
+
+/** What a publisher has said about a message that is not stored with it. */
+export interface Adding {
+  readonly idempotencyKey: string;
+  readonly uniqueKey: string;
+  readonly isDelayed: boolean;
+  /** What it waits for. */
+  readonly parts: Parts | undefined;
+  /** Of a part: told when a group has ended it. */
+  readonly ended: Ended | undefined;
+}
+
+type Ended = (group: string, isAcked: boolean) => void;
+
+/** A message that waits for `makeDue` or for its parts. */
+export interface Delayed {
+  readonly content: Content;
+  readonly parts: Parts | undefined;
+  /** By the index of a part that has ended: whether it was acknowledged. */
+  readonly ends: Map<number, boolean>;
+  readonly ended: Ended | undefined;
 }
 
 /** An attempt that did not end well. */
@@ -33,6 +57,8 @@ export interface Handled {
   readonly failures: readonly FailedAttempt[];
   /** The delays of its snoozes in milliseconds, if it had any. */
   readonly snoozes?: readonly number[];
+  /** The reports of progress that have left its handlers, if there were any. */
+  readonly progress?: readonly Progress[];
 }
 
 /** A message on its way through a group. */
@@ -41,6 +67,13 @@ export interface Job {
   readonly group: string;
   readonly failures: FailedAttempt[];
   snoozes?: number[];
+  reports?: Progress[];
+  /** A consumer has it, or has had it. */
+  isBegun?: boolean;
+  /** While a consumer has it: what that one has reported last. */
+  held?: { progress?: Progress } | undefined;
+  end?: Handled["end"];
+  result?: Uint8Array | undefined;
 }
 
 interface Waiting {
@@ -56,7 +89,13 @@ export class MemoryQueue {
   /** By idempotency key: the first message that had it. */
   readonly #keys = new Map<string, Added>();
   /** By delay key, in the order in which they came. */
-  readonly #delayed = new Map<string, Content>();
+  readonly #delayed = new Map<string, Delayed>();
+  /** By unique key: the last message that had it. */
+  readonly #unique = new Map<string, Added>();
+  /** By the position of a part. */
+  readonly #parts = new Map<bigint, Ended>();
+  /** By group: the job of each message, at its position. */
+  readonly #jobs = new Map<string, Job[]>();
   /** By group and lane: the number of its last delivery. */
   readonly #turns = new Map<string, number>();
   #deliveries = 0;
@@ -69,18 +108,22 @@ export class MemoryQueue {
     this.#maxDeliveries = maxDeliveries;
   }
 
-  /** Stores a message behind the others, unless its idempotency key was seen before. A delayed one with a delay key waits for `makeDue`. */
-  add(content: Content, key: string, isDelayed: boolean): Added {
-    const known = this.#keys.get(key);
+  /** Stores a message behind the others, unless it is a duplicate. A delayed one with a delay key waits for `makeDue`, or for its parts. */
+  add(content: Content, { idempotencyKey: key, uniqueKey, isDelayed, parts, ended }: Adding): Added {
+    const known = this.#keys.get(key) ?? this.#unbegun(uniqueKey) ?? this.#sameSet(content.delayKey, parts);
     if (known !== undefined) {
       return { ...known, duplicate: true };
     }
     const { id, delayKey } = content;
     const replaced = this.#delayed.delete(delayKey);
     const waits = isDelayed && delayKey !== "";
-    const added = waits ? { id } : { id, seq: this.#append(content) };
-    if (waits) {
-      this.#delayed.set(delayKey, content);
+    const delayed = { content, parts, ends: new Map<number, boolean>(), ended };
+    const added = waits && parts?.count !== 0 ? { id } : { id, seq: this.#append(delayed) };
+    if (added.seq === undefined) {
+      this.#delayed.set(delayKey, delayed);
+    }
+    if (uniqueKey !== "") {
+      this.#unique.set(uniqueKey, added);
     }
     if (key !== "") {
       this.#keys.set(key, added);
@@ -88,25 +131,73 @@ export class MemoryQueue {
     return { ...added, replaced };
   }
 
+  #unbegun(uniqueKey: string): Added | undefined {
+    const known = this.#unique.get(uniqueKey);
+    return [...this.#jobs.values()].some((jobs) => jobs[Number(known?.seq)]?.isBegun) ? undefined : known;
+  }
+
+  #sameSet(delayKey: string, parts: Parts | undefined): Added | undefined {
+    const holder = this.#delayed.get(delayKey);
+    return parts !== undefined && holder?.parts?.count === parts.count && holder.parts.group === parts.group ? { id: holder.content.id } : undefined;
+  }
+
+  /** The delayed message with that key. */
+  holder(delayKey: string): Delayed | undefined {
+    return this.#delayed.get(delayKey);
+  }
+
+  /** Counts a part for a message that still waits. After the last one the message falls due. */
+  partEnded(waiting: Delayed, index: number, isAcked: boolean): void {
+    const { content, parts, ends } = waiting;
+    ends.set(index, isAcked || ends.get(index) === true);
+    if (this.#delayed.get(content.delayKey) === waiting && ends.size === parts?.count) {
+      this.#delayed.delete(content.delayKey);
+      this.#append(waiting);
+    }
+  }
+
+  /** The groups that have asked for messages. */
+  get groups(): string[] {
+    return [...this.#jobs.keys()];
+  }
+
+  /** The newest message with that id: its job in that group, or else where it is. */
+  find(id: Uint8Array, group: string): Job | "delayed" | "waiting" | "unknown" {
+    const isIt = (content: Content): boolean => content.id.join() === id.join();
+    if ([...this.#delayed.values()].some(({ content }) => isIt(content))) {
+      return "delayed";
+    }
+    const message = this.#messages.filter(isIt).at(-1);
+    return message === undefined ? "unknown" : (this.#jobs.get(group)?.[Number(message.seq)] ?? "waiting");
+  }
+
   /** Removes the delayed message with that delay key or that id, and says whether there was one. */
   cancel(delayKey: string, id: Uint8Array): boolean {
-    const byId = [...this.#delayed.values()].find((content) => content.id.join() === id.join());
-    return this.#delayed.delete(byId?.delayKey ?? delayKey);
+    const byId = [...this.#delayed.values()].find(({ content }) => content.id.join() === id.join());
+    return this.#delayed.delete(byId?.content.delayKey ?? delayKey);
   }
 
   /** All delayed messages fall due. Says how many. */
   makeDue(): number {
     const { size } = this.#delayed;
-    this.#delayed.forEach((content) => this.#append(content));
+    this.#delayed.forEach((delayed) => this.#append(delayed));
     this.#delayed.clear();
     return size;
   }
 
-  #append(content: Content): bigint {
-    const message = { ...content, seq: BigInt(this.#messages.length) };
+  #append({ content, parts, ends, ended }: Delayed): bigint {
+    const headers = parts === undefined ? content.headers : [...content.headers, ...countHeaders(parts.count, ends)];
+    const message = { ...content, headers, seq: BigInt(this.#messages.length) };
+    if (ended !== undefined) {
+      this.#parts.set(message.seq, ended);
+    }
     this.#messages.push(message);
     this.#hasLanesOrPriorities ||= message.lane !== "" || message.priority !== undefined;
-    this.#ready.forEach((jobs, group) => jobs.push({ message, group, failures: [] }));
+    this.#ready.forEach((jobs, group) => {
+      const job = { message, group, failures: [] };
+      jobs.push(job);
+      this.#jobs.get(group)?.push(job);
+    });
     return message.seq;
   }
 
@@ -129,10 +220,12 @@ export class MemoryQueue {
 
   /** It was not begun: the next one gets it, as if nothing had been. */
   giveBack(job: Job): void {
+    job.isBegun = job.failures.length > 0 || job.snoozes !== undefined;
     this.#of(job.group).unshift(job);
   }
 
-  acknowledge(job: Job): void {
+  acknowledge(job: Job, result: Uint8Array | undefined): void {
+    job.result = result;
     this.#end(job, "acked");
   }
 
@@ -161,8 +254,11 @@ export class MemoryQueue {
     return known !== undefined ? Promise.resolve(known.handled) : new Promise((resolve) => this.#waiting.push({ id, group, resolve }));
   }
 
-  #end({ message, group, failures, snoozes }: Job, end: Handled["end"]): void {
-    const [id, handled] = [message.id.join(), { end, failures, ...(snoozes && { snoozes }) }];
+  #end(job: Job, end: Handled["end"]): void {
+    const { message, group, failures, snoozes, reports } = job;
+    const [id, handled] = [message.id.join(), { end, failures, ...(snoozes && { snoozes }), ...(reports && { progress: reports }) }];
+    job.end = end;
+    this.#parts.get(message.seq)?.(group, end === "acked");
     this.#ended.push({ id, group, handled });
     const isTold = (waiting: Waiting): boolean => waiting.id === id && (waiting.group ?? group) === group;
     const told = this.#waiting.filter(isTold);
@@ -177,6 +273,14 @@ export class MemoryQueue {
     }
     const jobs = this.#messages.map((message) => ({ message, group, failures: [] }));
     this.#ready.set(group, jobs);
+    this.#jobs.set(group, [...jobs]);
     return jobs;
   }
+}
+
+/** The headers with which a message comes after its parts. */
+function countHeaders(count: number, ends: ReadonlyMap<number, boolean>): Stored["headers"] {
+  const acknowledged = [...ends.values()].filter(Boolean).length;
+  const counts = { "": count, "-acknowledged": acknowledged, "-failed": ends.size - acknowledged, "-missing": count - ends.size };
+  return Object.entries(counts).map(([name, value]) => ({ $typeName: "qwerq.v1.Header", name: `qwerq-parts${name}`, value: `${value}` }));
 }

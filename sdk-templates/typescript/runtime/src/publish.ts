@@ -3,10 +3,11 @@
 
 import { fromBinary } from "@bufbuild/protobuf";
 
-import { encode, encodeExactly, millis } from "./encode.js";
+import { encode, encodeExactly, millis, wholeNumber } from "./encode.js";
 import { type QwerqError, fromWire } from "./errors.js";
-import { needsFlowControl } from "./flow_control.js";
+import { type Need, neededByMessage } from "./features.js";
 import { formatId, parseId } from "./message_id.js";
+import type { Part, Parts } from "./parts.js";
 import { Reader } from "./reader.js";
 import type { RetryKey } from "./retry_key.js";
 import { ErrorSchema, PublishItemSchema, PublishSchema } from "./wire_pb.js";
@@ -35,6 +36,14 @@ export interface PublishOptions {
   deliverAt?: Date;
   /** Names a delayed message. It replaces the delayed message with the same key, and `cancel` removes it. At most 256 bytes. */
   delayKey?: string;
+  /** With a `delayKey`: the message is due after so long at the latest, however often it is replaced. The first publish fixes that time. */
+  maxDelayMs?: number;
+  /** The publish is a duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes. It cannot have a delay. */
+  uniqueKey?: string;
+  /** The message waits for parts. It needs a `delayKey`, and a delay as its deadline. `publishParts` sets this. */
+  parts?: Parts;
+  /** The message is a part that another one waits for. `publishParts` sets this. */
+  part?: Part;
   /** Drop, or dead-letter, when undelivered so long after falling due. */
   ttlMs?: number;
   /** The publisher's own id, as a ULID's text; without one the broker makes one. */
@@ -51,10 +60,12 @@ export interface Published {
   readonly seq: bigint | undefined;
   /** The version of the contract that it was accepted under; 0 on a queue without one. */
   readonly schemaVersion: number;
-  /** The idempotency key was seen before inside the dedup window; nothing was stored. */
+  /** The idempotency key, the unique key or the set of parts was known; nothing was stored. */
   readonly duplicate: boolean;
   /** The message has replaced a delayed one with the same delay key. The client always sets it; a receipt that a test makes need not. */
   readonly replaced?: boolean;
+  /** The message is stored, but it is a part that nothing waits for any more. Absent: it is not. */
+  readonly late?: boolean;
   /** The broker does not know the contract that this publisher was generated from; the active version judged instead. */
   readonly contractUnknown: boolean;
   /** What the acknowledgement promises. */
@@ -70,8 +81,8 @@ export interface Item {
   readonly keyed: boolean;
   /** The number of the key, if it is one of the client's own; see `retry_key`. */
   readonly retry: number | undefined;
-  /** Only a broker with the feature `flow-control` may get it. */
-  readonly flowControl: boolean;
+  /** Only a broker with that feature may get it. */
+  readonly needs: Need | undefined;
 }
 
 // Field numbers times eight, plus 2: what has a length.
@@ -107,7 +118,7 @@ export function encodeItem(payload: Uint8Array, options: PublishOptions, key?: R
     bytes.set(payload, writeVarint(bytes, 1, payload.length));
   }
   bytes.set(rest, head + payload.length);
-  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number, flowControl: needsFlowControl(options) };
+  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number, needs: neededByMessage(options) };
 }
 
 /** All of an item but its payload. */
@@ -115,7 +126,7 @@ function encodeOptions(options: PublishOptions): Uint8Array {
   if (Object.keys(options).length === 0) {
     return NOTHING;
   }
-  const { headers, orderingKey, idempotencyKey, delayMs, deliverAt, ttlMs, id, lane, priority, delayKey } = options;
+  const { headers, orderingKey, idempotencyKey, delayMs, deliverAt, ttlMs, id, lane, priority, delayKey, maxDelayMs, uniqueKey, parts, part } = options;
   return encodeExactly(PublishItemSchema, {
     headers: wireHeaders(headers),
     orderingKey,
@@ -127,6 +138,10 @@ function encodeOptions(options: PublishOptions): Uint8Array {
     lane,
     priority,
     delayKey,
+    maxDelayMs: millis("maxDelayMs", maxDelayMs),
+    uniqueKey,
+    parts: parts && { count: wholeNumber("the count of parts", parts.count), group: parts.group ?? "" },
+    part: part && { queue: part.queue ?? "", delayKey: part.delayKey, index: wholeNumber("the index of a part", part.index), id: part.id ? parseId(part.id) : NOTHING },
   });
 }
 
@@ -169,10 +184,10 @@ export function decodePublishAck(payload: Uint8Array): (Published | QwerqError)[
     }
   }
   const name = DURABILITIES[durability] ?? "unknown";
-  return results.map(({ id, seq, schemaVersion, duplicate, replaced, error, deadLettered }) =>
+  return results.map(({ id, seq, schemaVersion, duplicate, replaced, late, error, deadLettered }) =>
     error !== undefined && !deadLettered
       ? error
-      : { id: formatId(id), seq, schemaVersion, duplicate, replaced, contractUnknown, durability: name, deadLettered: error },
+      : { id: formatId(id), seq, schemaVersion, duplicate, replaced, contractUnknown, durability: name, deadLettered: error, ...late },
   );
 }
 
@@ -182,6 +197,7 @@ interface Result {
   schemaVersion: number;
   duplicate: boolean;
   replaced: boolean;
+  late?: { late: boolean };
   error: QwerqError | undefined;
   deadLettered: boolean;
 }
@@ -210,6 +226,9 @@ function readResult(reader: Reader): Result {
         break;
       case 0x38:
         result.replaced = reader.number() !== 0;
+        break;
+      case 0x40:
+        result.late = { late: reader.number() !== 0 };
         break;
       default:
         reader.skip(tag);

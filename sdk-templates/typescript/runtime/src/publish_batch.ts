@@ -2,7 +2,7 @@
 // Nothing waits for a timer; `session` takes batches whenever the connection can carry them.
 
 import { DisconnectedError, type QwerqError } from "./errors.js";
-import { unsupported } from "./flow_control.js";
+import { lacks, unsupported } from "./features.js";
 import { type Item, type Published, itemSize } from "./publish.js";
 import { RETRY_BUDGET_MS } from "./retry_key.js";
 
@@ -16,7 +16,7 @@ export const BATCH_BYTES_MAX: number = 256 * 1024;
 const CANCELLED_MIN = 64;
 
 /** What a cancelled entry keeps of its message. */
-const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined, flowControl: false };
+const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined, needs: undefined };
 
 /** One message on its way. */
 export interface Entry {
@@ -166,12 +166,14 @@ export function inTime(batch: Batch): Batch | undefined {
   return late ? keep(batch, (item) => item.retry === undefined, new DisconnectedError(true)) : batch;
 }
 
-/** What of a batch a broker without the feature `flow-control` understands; the rest is told. */
-export function withoutFlowControl(batch: Batch): Batch | undefined {
-  if (!batch.entries.some(({ item }) => item.flowControl)) {
+/** What of a batch a broker with those features understands; the rest is told. */
+export function understood(batch: Batch, features: readonly string[]): Batch | undefined {
+  const need = batch.entries.find(({ item }) => lacks(features, item.needs))?.item.needs;
+  if (need === undefined) {
     return batch;
   }
-  return keep(batch, (item) => !item.flowControl, unsupported("lanes, priorities and delay keys", batch.lostAt !== undefined));
+  const rest = keep(batch, (item) => item.needs !== need, unsupported(need, batch.lostAt !== undefined));
+  return rest && understood(rest, features);
 }
 
 /** Those that `may` go out; the rest gets the error. A part of an atomic batch would break it, so it is kept as a whole or not at all. */

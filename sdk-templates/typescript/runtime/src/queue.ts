@@ -5,14 +5,18 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 
 import type { Client, FetchOptions } from "./client.js";
 import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
-import type { Decode, Delivery } from "./delivery.js";
+import { type Decode, type Delivery, raw } from "./delivery.js";
 import { encodeExactly } from "./encode.js";
-import { DecodeError, QwerqError } from "./errors.js";
-import { needsFlowControl } from "./flow_control.js";
+import { DecodeError, QwerqError, invalid } from "./errors.js";
+import { V0_1_1, neededByMessage } from "./features.js";
+import type { Cancellation } from "./handlers.js";
 import { watched } from "./outbox.js";
+import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
 import { cut, partsOf } from "./reads.js";
+import { type Processed, RESULTS, type ResultWriter, returning } from "./results.js";
+import type { Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 
 /** What generated code says about a queue. */
@@ -30,16 +34,18 @@ export interface ContractInfo {
 /** A message of a batch: by itself, or together with its options, which come before those of the batch. */
 export type BatchItem<D extends DescMessage> = MessageInitShape<D> | readonly [message: MessageInitShape<D>, options: PublishOptions];
 
-/** A queue whose messages are of the type that `D` describes. */
-export class Queue<D extends DescMessage> {
+/** A queue whose messages are of the type that `D` describes. A `ResultQueue` knows the type of their results. */
+export class Queue<D extends DescMessage, Result = unknown> {
   /** The contract that this was generated from. */
   readonly contract: ContractInfo;
   readonly #client: Client;
   readonly #schema: D;
   readonly #fingerprint: Uint8Array;
+  readonly #decodeResult: Decode<Result>;
 
   /** @internal Use `makeQueue`. */
-  constructor(client: Client, schema: D, contract: ContractInfo) {
+  constructor(client: Client, schema: D, contract: ContractInfo, decodeResult: Decode<Result> = raw as Decode<never>) {
+    this.#decodeResult = decodeResult;
     this.contract = contract;
     this.#client = client;
     this.#schema = schema;
@@ -74,20 +80,51 @@ export class Queue<D extends DescMessage> {
     return watched(() => this.#client.publishAtomic(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
   }
 
+  /**
+   * Publishes parts to this queue, and a message that follows when all of them have ended, or else at the deadline. That message tells how
+   * they ended in `parts`. See `Client.publishParts`.
+   */
+  publishParts<F extends DescMessage>(
+    parts: Iterable<BatchItem<D>>,
+    then: { queue: Queue<F>; message: MessageInitShape<F> },
+    options: PartsOptions,
+  ): Promise<PublishedParts> {
+    return watched(() => {
+      const own = { queue: this.contract.queue, contract: this.#fingerprint, content: this.#encoded(parts) };
+      return publishSet(this.#clientWith("wait"), own, then.queue.written(then.message), options);
+    });
+  }
+
+  /** @internal For `publishParts` of another queue, which may be of another output. */
+  written(message: MessageInitShape<D>): { queue: string; contract: Uint8Array; content: Uint8Array } {
+    return { queue: this.contract.queue, contract: this.#fingerprint, content: encodeExactly(this.#schema, message) };
+  }
+
+  /** Where the message with that id stands: its state, attempt and progress, and its result or error. See `Client.status`. */
+  async status(id: string, options?: StatusOptions): Promise<Status<Result>> {
+    return this.#clientWith("wait").status(this.contract.queue, id, options, this.#decodeResult);
+  }
+
+  /** Waits until the message is acknowledged, and resolves with its result if it has one. See `Client.wait` for what it throws. */
+  async wait(id: string, timeoutMs: number, options?: StatusOptions): Promise<Result | undefined> {
+    return this.#clientWith("wait").wait(this.contract.queue, id, timeoutMs, options, this.#decodeResult);
+  }
+
   /** Removes the delayed message with that delay key, and says whether there was one. See `Client.cancel`. */
   async cancel(delayKey: string): Promise<boolean> {
-    return this.#newClient().cancel(this.contract.queue, delayKey);
+    return this.#clientWith("cancel").cancel(this.contract.queue, delayKey);
   }
 
   /** Removes the delayed message with that id, and says whether there was one. See `Client.cancel`. */
   async cancelById(id: string): Promise<boolean> {
-    return this.#newClient().cancelById(this.contract.queue, id);
+    return this.#clientWith("cancel").cancelById(this.contract.queue, id);
   }
 
   /** Opens a subscription: `for await (const message of queue.consume({ group: "billing" }))`. */
   consume(options: ConsumeOptions = {}): Subscription<MessageShape<D>> {
     const all = { ...this.#reads(), ...options };
-    return this.#client.consume(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads));
+    const client = all.needs === undefined ? this.#client : this.#clientWith("wait");
+    return client.consume(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads));
   }
 
   /** Pulls up to `max` messages, waiting up to `waitMs` for the first one. */
@@ -101,16 +138,18 @@ export class Queue<D extends DescMessage> {
     return this.#client.deadLettersAs(this.contract.queue, filter, decoder(this.#schema));
   }
 
-  /** The client of an older output would ignore a lane, a priority or a delay key. */
+  /** The client of an older output would ignore the options that it does not know. */
   #known(options: PublishOptions | undefined): PublishOptions | undefined {
-    if (options !== undefined && needsFlowControl(options)) {
-      this.#newClient();
+    const need = options && neededByMessage(options);
+    if (need !== undefined) {
+      this.#clientWith(need[0] === V0_1_1 ? "wait" : "cancel");
     }
     return options;
   }
 
-  #newClient(): Client {
-    if (typeof this.#client.cancel !== "function") {
+  /** `cancel` came with lanes and delay keys, and `wait` with results, unique keys and parts. */
+  #clientWith(method: "cancel" | "wait"): Client {
+    if (typeof this.#client[method] !== "function") {
       throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
     }
     return this.#client;
@@ -138,6 +177,41 @@ export class Queue<D extends DescMessage> {
       yield encoded;
     }
   }
+}
+
+/** A queue whose handlers return results of the type that `R` describes. */
+export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Queue<D, MessageShape<R>> {
+  /** @internal For workers. */
+  readonly results: ResultWriter<MessageInitShape<R>>;
+
+  /** @internal Use `makeResultQueue`. */
+  constructor(client: Client, schema: D, result: R, contract: ContractInfo) {
+    super(client, schema, contract, decoder(result));
+    this.results = { contract: fingerprintBytes(contract), encode: (value) => encodeResult(result, value) };
+  }
+
+  /** As `consume(options).forEach(handler)`, and what the handler returns is the message's result. A worker has `process` too. */
+  async process(
+    handler: (message: Delivery<MessageShape<D>>, cancellation: Cancellation) => Processed<MessageInitShape<R>>,
+    options?: ConsumeOptions,
+  ): Promise<void> {
+    return this.consume({ ...options, needs: RESULTS }).forEach(returning(handler, this.results));
+  }
+}
+
+/** The encoder would make an empty message of a number, a text or a list, and take the like fields of another message. */
+function encodeResult<R extends DescMessage>(schema: R, value: MessageInitShape<R>): Uint8Array {
+  const kind = Object.prototype.toString.call(value).slice(8, -1);
+  const type = kind === "Object" ? (value.$typeName ?? schema.typeName) : kind;
+  if (type !== schema.typeName) {
+    throw invalid(`it is a ${type}; return a ${schema.typeName}`);
+  }
+  return encodeExactly(schema, value);
+}
+
+/** What generated code makes a member of whose contract has a result. */
+export function makeResultQueue<D extends DescMessage, R extends DescMessage>(client: Client, schema: D, result: R, contract: ContractInfo): ResultQueue<D, R> {
+  return new ResultQueue(client, schema, result, contract);
 }
 
 /** What generated code makes its members of. */

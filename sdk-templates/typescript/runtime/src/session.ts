@@ -8,7 +8,7 @@ import { decodeFetched } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { ClosedError, DisconnectedError, ProtocolError, type QwerqError, callLost, fromWire, staleLease } from "./errors.js";
 import { type Agreed, Exchange, FORGOTTEN, OVERLOADED_PAUSE_MS, OVERLOADED_RETRIES_MAX, type What, decode, expect, tooLarge } from "./exchange.js";
-import { unsupported } from "./flow_control.js";
+import { lacks, unsupported } from "./features.js";
 import { type Frame, type FrameDecoder, encodeFrame } from "./frame.js";
 import { Heartbeat } from "./heartbeat.js";
 import { Leases, type Note, encodeNote, failNote, oldSnooze } from "./lease.js";
@@ -61,7 +61,7 @@ export class Session {
     this.#decoder = decoder;
     this.#exit = exit;
     this.agreed = agreed;
-    this.leases = new Leases(maxLeaseMs, work.log, () => this.wake());
+    this.leases = new Leases(maxLeaseMs, work.log, () => this.wake(), agreed.features, () => this.sayNow());
     decoder.limit = agreed.maxFrameBytes;
     this.#exchange = new Exchange(transport, agreed, () => this.wake());
     this.#publishes = new Publishes(work, this.#exchange);
@@ -263,8 +263,8 @@ export class Session {
     if (request.cancelled) {
       return;
     }
-    if (request.flowControl !== undefined && !this.agreed.flowControl) {
-      request.reject(unsupported(request.flowControl, false));
+    if (lacks(this.agreed.features, request.needs)) {
+      request.reject(unsupported(request.needs));
       return;
     }
     if (!this.#exchange.fits(request.payload)) {

@@ -5,7 +5,7 @@ import { type Exchange, OVERLOADED_PAUSE_MS, OVERLOADED_RETRIES_MAX, tooLarge } 
 import { warnOfContract } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type Item, decodePublishAck, encodePublish } from "./publish.js";
-import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, refusedOnce, resolveAll, withoutFlowControl } from "./publish_batch.js";
+import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, refusedOnce, resolveAll, understood } from "./publish_batch.js";
 import type { Work } from "./request.js";
 
 /** The publishes of one connection. */
@@ -34,7 +34,7 @@ export class Publishes {
       }
       const taken = batcher.take();
       const timely = taken && inTime(taken);
-      const batch = this.#exchange.agreed.flowControl ? timely : timely && withoutFlowControl(timely);
+      const batch = timely && understood(timely, this.#exchange.agreed.features);
       batcher.listed = !batcher.empty;
       if (batcher.listed) {
         this.#work.batchers.push(batcher);

@@ -3,8 +3,9 @@
 import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, Delivery, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
-import { atOnce, encodeExactly, millis } from "./encode.js";
-import { ClosedError, type QwerqError, invalid } from "./errors.js";
+import { atOnce, encodeExactly, millis, wholeNumber } from "./encode.js";
+import { ClosedError, type QwerqError } from "./errors.js";
+import type { Need } from "./features.js";
 import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import type { Receiver } from "./request.js";
@@ -52,6 +53,8 @@ export interface ConsumeOptions extends HandlerLimit {
   reads?: readonly string[];
   /** Ends the subscription as `drain` does. */
   signal?: AbortSignal;
+  /** @internal The feature that every broker of the subscription must have. */
+  needs?: Need;
 }
 
 /** What the broker has agreed to. */
@@ -366,6 +369,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     return {
       number: this.#number,
       queue: this.queue,
+      needs: this.#options.needs,
       wasOpen: false,
       consume: () => this.#consume(),
       opened: (ack) => this.#opened(ack),
@@ -490,13 +494,6 @@ export function wireStartAt(startAt: StartAt): Pick<WireStartAt, "at"> {
     return { at: { case: "offset", value: BigInt(wholeNumber("the offset", startAt.offset)) } };
   }
   return { at: { case: "timeMs", value: BigInt(wholeNumber("the time to start at", startAt.time.getTime())) } };
-}
-
-function wholeNumber<N extends number | bigint>(name: string, value: N): N {
-  if (!(value >= 0 && Number.isInteger(Number(value)))) {
-    throw invalid(`${name} is ${value}, not a whole number from 0`);
-  }
-  return value;
 }
 
 /** `length` counts the parameters before the first one with a default value. One that takes `signal` apart wants the cancellation all the same. */

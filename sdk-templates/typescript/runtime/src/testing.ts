@@ -3,22 +3,25 @@
 //   const broker = new TestBroker();
 //   await using queues = await connect("test", { dial: broker.dial });
 //
-// It has queues, groups, attempts, priorities, lanes and calls. It has no contracts, no limits and no disk, and no time passes: a delay is told, not
-// waited for. Only a delayed message with a delay key waits, for `makeDue`. Queues come into being when they are used.
+// It has queues, groups, attempts, priorities, lanes, unique keys, results and calls. It has no contracts, no limits and no disk, and no time
+// passes: a delay is told, not waited for. Only a delayed message with a delay key waits, for `makeDue` or for its parts. Queues come into being
+// when they are used, and keep all their records.
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
 
-import { V0_1_1 } from "./connect.js";
 import { type Fields, encode } from "./encode.js";
+import type { RefusedError } from "./errors.js";
+import { V0_1_1 } from "./features.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
-import { type Handled, type Job, MemoryQueue } from "./memory_queue.js";
+import { type FailedAttempt, type Handled, type Job, MemoryQueue } from "./memory_queue.js";
+import { publishItem, statusAnswer } from "./memory_requests.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { SERVE } from "./responder.js";
 import type { Dial, Transport, TransportEvents } from "./transport.js";
-import { DeliverSchema, PublishAckSchema } from "./wire_broker_pb.js";
+import { DeliverSchema, ProgressSchema, PublishAckSchema } from "./wire_broker_pb.js";
 import {
   type Call,
   CallResponseSchema,
@@ -36,6 +39,8 @@ import {
   FetchSchema,
   FetchedSchema,
   HelloAckSchema,
+  MessageStatusResponseSchema,
+  MessageStatusSchema,
   PublishSchema,
   SettleSchema,
   SettledSchema,
@@ -187,7 +192,7 @@ class Line implements Transport {
     if (this.#isOpen) {
       this.#isOpen = false;
       this.#broker.gone(this);
-      this.#leases.forEach(({ queue, job }) => queue.fail(job, { reason: "the consumer is gone", delayMs: undefined }));
+      this.#leases.forEach((held) => end(held, Opcode.Nack, { reason: "the consumer is gone", delayMs: undefined }, false));
       this.#broker.deliver();
       this.#events.ended(undefined);
     }
@@ -237,7 +242,7 @@ class Line implements Transport {
   #lend(held: Held): Delivered {
     const leaseId = this.#broker.newId(24);
     this.#leases.set(leaseId.join(), held);
-    const { message, failures } = held.job;
+    const { message, failures } = Object.assign(held.job, { isBegun: true, held: {} });
     const delivery = { leaseId, attempt: failures.length + 1, skipped: 0n, leaseMs: BigInt(FOREVER_MS), schemaVersion: 0 };
     return { $typeName: "qwerq.v1.Delivered", ...message, ...delivery };
   }
@@ -270,6 +275,17 @@ class Line implements Transport {
       case Opcode.CancelDelayed: {
         const { queue, delayKey, id } = fromBinary(CancelDelayedSchema, payload);
         return this.send(Opcode.DelayedCancelled, DelayedCancelledSchema, { removed: this.#broker.queue(queue).cancel(delayKey, id) }, requestId);
+      }
+      case Opcode.MessageStatus:
+        return this.#status(requestId, payload);
+      case Opcode.Progress: {
+        const { leaseId, percent, text } = fromBinary(ProgressSchema, payload);
+        const job = this.#leases.get(leaseId.join())?.job;
+        if (job !== undefined) {
+          job.held = { progress: { percent, text } };
+          (job.reports ??= []).push({ percent, text });
+        }
+        return;
       }
       case Opcode.Consume:
         return this.#consume(requestId, fromBinary(ConsumeSchema, payload));
@@ -312,13 +328,23 @@ class Line implements Transport {
 
   #publish(requestId: number, payload: Uint8Array): void {
     const { queue: name, items } = fromBinary(PublishSchema, payload);
-    const queue = this.#broker.queue(name);
-    const results = items.map(({ id: given, idempotencyKey, delayMs = 0n, deliverAtMs = 0n, headers, orderingKey, lane, priority, delayKey, payload }) => {
-      const [id, now] = [given.length > 0 ? given : this.#broker.newId(16), BigInt(Date.now())];
-      const content = { id, publishedAtMs: now, headers, orderingKey, lane, priority, delayKey, payload };
-      return queue.add(content, idempotencyKey, delayMs > 0n || deliverAtMs > now);
+    const results = items.map((item) => {
+      try {
+        return publishItem((queue) => this.#broker.queue(queue), name, item, item.id.length > 0 ? item.id : this.#broker.newId(16));
+      } catch (error) {
+        return { error: refusal(error as RefusedError) };
+      }
     });
     this.send(Opcode.PublishAck, PublishAckSchema, { results }, requestId);
+  }
+
+  #status(requestId: number, payload: Uint8Array): void {
+    const question = fromBinary(MessageStatusSchema, payload);
+    try {
+      this.send(Opcode.MessageStatusResponse, MessageStatusResponseSchema, statusAnswer(this.#broker.queue(question.queue), question), requestId);
+    } catch (error) {
+      this.send(Opcode.Error, ErrorSchema, refusal(error as RefusedError), requestId);
+    }
   }
 
   #consume(requestId: number, consume: Consume): void {
@@ -329,7 +355,7 @@ class Line implements Transport {
   }
 
   #settle(opcode: number, requestId: number, payload: Uint8Array): void {
-    const { leaseIds, confirm, reason, delayMs, snooze } = fromBinary(SettleSchema, payload);
+    const { leaseIds, confirm, reason, delayMs, snooze, result } = fromBinary(SettleSchema, payload);
     const refused: { index: number }[] = [];
     leaseIds.forEach((id, index) => {
       const held = this.#leases.get(id.join());
@@ -337,7 +363,7 @@ class Line implements Transport {
         refused.push({ index });
       } else if (opcode !== Opcode.ExtendVisibility) {
         this.#leases.delete(id.join());
-        end(held, opcode, { reason, delayMs: delayMs === undefined ? undefined : Number(delayMs) }, snooze);
+        end(held, opcode, { reason, delayMs: delayMs === undefined ? undefined : Number(delayMs) }, snooze, result);
       }
     });
     if (confirm) {
@@ -347,13 +373,18 @@ class Line implements Transport {
   }
 }
 
-function end({ queue, job, consumer }: Held, opcode: number, failure: { reason: string; delayMs: number | undefined }, snooze: boolean): void {
+function refusal({ number, code, message, details }: RefusedError): { code: number; name: string; message: string; details: Record<string, string> } {
+  return { code: number, name: code, message, details };
+}
+
+function end({ queue, job, consumer }: Held, opcode: number, failure: FailedAttempt, snooze: boolean, result?: Uint8Array): void {
+  job.held = undefined;
   if (consumer !== undefined) {
     consumer.held -= 1;
   }
   switch (opcode) {
     case Opcode.Ack:
-      return queue.acknowledge(job);
+      return queue.acknowledge(job, result);
     case Opcode.Nack:
       return snooze ? queue.snooze(job, failure.delayMs ?? 0) : queue.fail(job, failure);
     case Opcode.Reject:

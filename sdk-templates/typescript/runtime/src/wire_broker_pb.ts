@@ -14,11 +14,12 @@ import { wireFile } from "./wire_file.js";
 export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
 PublishAck resultsK*PublishResult durabilityM contract_unknownH
-PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH replacedH
+PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH replacedH lateH
 Error codeM nameI messageI detailsK% retry_after_msD subscriptionM?
 Deliver subscriptionM messagesK*Delivered searchedKSearched report_begunH
 Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15
-Searched readD unevaluatedD reasonI leftD`);
+Searched readD unevaluatedD reasonI leftD
+Progress lease_idL confirmH percentM textI`);
 
 /**
  * @generated from message qwerq.v1.Header
@@ -107,6 +108,11 @@ export type PublishResult = Message<"qwerq.v1.PublishResult"> & {
    * @generated from field: bool replaced = 7;
    */
   replaced: boolean;
+
+  /**
+   * @generated from field: bool late = 8;
+   */
+  late: boolean;
 };
 
 /**
@@ -303,4 +309,36 @@ export type Searched = Message<"qwerq.v1.Searched"> & {
  */
 export const SearchedSchema: GenMessage<Searched> = /*@__PURE__*/
   messageDesc(file_qwerq_v1_wire, 6);
+
+/**
+ * @generated from message qwerq.v1.Progress
+ */
+export type Progress = Message<"qwerq.v1.Progress"> & {
+  /**
+   * @generated from field: bytes lease_id = 1;
+   */
+  leaseId: Uint8Array;
+
+  /**
+   * @generated from field: bool confirm = 2;
+   */
+  confirm: boolean;
+
+  /**
+   * @generated from field: uint32 percent = 3;
+   */
+  percent: number;
+
+  /**
+   * @generated from field: string text = 4;
+   */
+  text: string;
+};
+
+/**
+ * Describes the message qwerq.v1.Progress.
+ * Use `create(ProgressSchema)` to create a new message.
+ */
+export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
+  messageDesc(file_qwerq_v1_wire, 7);
 

@@ -1,7 +1,7 @@
 // A worker: handlers for queues, run until the program is told to stop. Owns when things begin and end. Messages come by `subscription`,
 // batches are collected in `batches`, and `handlers` settles them.
 
-import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
+import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 
 import { onAbort } from "./abort.js";
 import { type BatchLimits, Batches } from "./batches.js";
@@ -12,8 +12,9 @@ import { ClosedError, UnavailableError, invalid } from "./errors.js";
 import { type Cancellation, type Handlers, type Returned, type Run, checkLimit } from "./handlers.js";
 import { handleWith } from "./hooks.js";
 import { CONSUMER_ENDED } from "./lease.js";
-import type { Queue } from "./queue.js";
+import type { Queue, ResultQueue } from "./queue.js";
 import type { ServeOptions } from "./responder.js";
+import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } from "./results.js";
 import type { Service } from "./service.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
@@ -21,6 +22,8 @@ import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { checkReturned } from "./verdicts.js";
 
 export { RejectError, RetryError, SnoozeError, isSnooze } from "./verdicts.js";
+
+const OLDER_OUTPUT = "the client is of an older output than this worker; generate both with the same version of qwer-q";
 
 /** How a worker consumes a queue. */
 export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail">;
@@ -113,6 +116,28 @@ export class Worker {
   ): this {
     const one: Handling = (messages, context) => handler(messages[0] as Delivery<never>, context);
     return this.#consume(queue, options, undefined, (attempt) => (message, done) => attempt([message], one, done));
+  }
+
+  /** As `handle`, and what the handler returns is the message's result, for `wait` and `status`. A result that cannot be sent rejects the message. */
+  process<D extends DescMessage, R extends DescMessage>(
+    queue: ResultQueue<D, R>,
+    handler: (message: Delivery<MessageShape<D>>, context: HandlerContext) => Processed<MessageInitShape<R>>,
+    options?: HandleOptions,
+  ): this;
+  process(queue: string, handler: (message: Delivery<Uint8Array>, context: HandlerContext) => Processed<Uint8Array>, options?: HandleOptions): this;
+  process(
+    queue: ResultQueue<DescMessage, DescMessage> | string,
+    handler: (message: Delivery<never>, context: HandlerContext) => unknown,
+    options?: HandleOptions,
+  ): this {
+    const writer: ResultWriter<unknown> | undefined = typeof queue === "string" ? RAW_RESULTS : queue.results;
+    if (writer === undefined) {
+      throw new TypeError("the queue's contract has no result; use `handle`, or give it one and run `qwer-q gen` again");
+    }
+    if (typeof this.#client.wait !== "function") {
+      throw new TypeError(OLDER_OUTPUT);
+    }
+    return this.handle(queue as string, returning(handler, writer) as (message: Delivery<unknown>, context: HandlerContext) => Returned, { ...options, needs: RESULTS });
   }
 
   /**
@@ -285,7 +310,7 @@ export class Worker {
     this.#parts.push(() => {
       const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consume(options);
       if (typeof subscription.handlers !== "function") {
-        throw new TypeError("the client is of an older output than this worker; generate both with the same version of qwer-q");
+        throw new TypeError(OLDER_OUTPUT);
       }
       const handlers = subscription.handlers(batches);
       this.#handlers.push(handlers);

@@ -1,0 +1,43 @@
+"""The second kind of handler: what it returns leaves with the ack, as the message's result. `status` is the side that reads it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple
+
+from .delivery import Message
+from .errors import QwerqError, invalid
+from .failure import Reject, Retry, Snooze
+
+__all__ = ["ResultWriter", "returning"]
+
+RESULT_BYTES_MAX = 64 << 10
+"""The largest result that a broker keeps."""
+
+
+class ResultWriter(NamedTuple):
+    """How a queue writes its results."""
+
+    encode: Callable[[Any], bytes]
+    contract: bytes = b""
+    """The fingerprint."""
+
+
+def returning(call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWriter) -> Callable[[Message[Any]], Awaitable[None]]:
+    """Makes a handler of the first kind. A result that cannot be sent rejects its message, because a retry would do the work again."""
+
+    async def handle(message: Message[Any]) -> None:
+        value = await call(message)
+        if value is None:
+            return
+        if isinstance(value, (Reject, Retry, Snooze)):
+            raise value
+        try:
+            result = writer.encode(value)
+            if len(result) > RESULT_BYTES_MAX:
+                raise invalid(f"it has {len(result)} bytes; return at most {RESULT_BYTES_MAX}")
+            message._returned(result, writer.contract)
+        except (QwerqError, TypeError) as error:
+            raise Reject(f"the result cannot be sent: {error.message if isinstance(error, QwerqError) else error}") from None
+
+    return handle

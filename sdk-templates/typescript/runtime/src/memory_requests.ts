@@ -1,0 +1,97 @@
+// What the broker for tests answers to a publish and to a question for a status. Knows queues in memory, and no connection.
+
+import type { Fields } from "./encode.js";
+import { RefusedError, invalid } from "./errors.js";
+import type { Added, Job, MemoryQueue } from "./memory_queue.js";
+import { formatId } from "./message_id.js";
+import type { MessageStatus, MessageStatusResponseSchema, PublishItem } from "./wire_pb.js";
+
+const PARTS_MAX = 100_000;
+
+// The numbers of error codes.
+const NOT_FOUND = 1033;
+const GROUP_REQUIRED = 1006;
+const FAILED = 1038;
+
+/** Stores an item under that id. Throws a RefusedError for options that no broker takes together. */
+export function publishItem(queueOf: (name: string) => MemoryQueue, name: string, item: PublishItem, id: Uint8Array): Added {
+  const { idempotencyKey, delayMs = 0n, deliverAtMs = 0n, headers, orderingKey, lane, priority, delayKey, uniqueKey, parts, part, payload } = item;
+  const now = BigInt(Date.now());
+  const isDelayed = delayMs > 0n || deliverAtMs > now;
+  if (item.maxDelayMs !== undefined && (delayKey === "" || parts !== undefined)) {
+    throw invalid("a longest delay needs a delay key, and cannot go with parts");
+  }
+  if (uniqueKey !== "" && (isDelayed || delayKey !== "" || part !== undefined)) {
+    throw invalid("a unique key cannot go with a delay, a delay key or parts");
+  }
+  if (parts !== undefined && (delayKey === "" || (item.delayMs ?? item.deliverAtMs) === undefined || parts.count > PARTS_MAX)) {
+    throw invalid(`a message waits for at most ${PARTS_MAX} parts, and needs a delay key and a deadline`);
+  }
+  const content = { id, publishedAtMs: now, headers, orderingKey, lane, priority, delayKey, payload };
+  const ended = part && bound(queueOf(part.queue || name), part, queueOf(name));
+  const added = queueOf(name).add(content, { idempotencyKey, uniqueKey, isDelayed, parts, ended });
+  return { ...added, late: part !== undefined && ended === undefined && added.duplicate !== true };
+}
+
+/** What counts the part for the message that waits for it; `undefined`: that one waits no longer. */
+function bound(queue: MemoryQueue, { delayKey, id, index }: NonNullable<PublishItem["part"]>, own: MemoryQueue): ((group: string, isAcked: boolean) => void) | undefined {
+  const waiting = queue.holder(delayKey);
+  if (id.length > 0 && waiting?.content.id.join() !== id.join()) {
+    return undefined;
+  }
+  if (waiting?.parts === undefined) {
+    throw new RefusedError("message-not-found", `no message with the delay key ${delayKey} waits for parts`, { number: NOT_FOUND });
+  }
+  const { count, group: named } = waiting.parts;
+  if (index >= count) {
+    throw invalid(`the index of the part is ${index}, and the set has ${count}`);
+  }
+  if (named === "" && own.groups.length > 1) {
+    throw invalid("the queue of the part has several groups; name the one that ends the parts");
+  }
+  return (group, isAcked) => {
+    if ((named || group) === group) {
+      queue.partEnded(waiting, index, isAcked);
+    }
+  };
+}
+
+/** Every queue keeps its records. Throws a RefusedError where a broker answers with one. */
+export function statusAnswer(queue: MemoryQueue, { id, group: named, waits }: MessageStatus): Fields<typeof MessageStatusResponseSchema> {
+  const { groups } = queue;
+  const group = named || (groups.length > 1 ? "default" : (groups[0] ?? ""));
+  if (named === "" && groups.length > 1 && !groups.includes(group)) {
+    throw new RefusedError("group-required", `the queue has the groups ${groups.join(", ")}; name one`, { number: GROUP_REQUIRED });
+  }
+  const job = queue.find(id, group);
+  if (waits && job === "unknown") {
+    throw new RefusedError("message-not-found", `the queue has no message ${formatId(id)}`, { number: NOT_FOUND });
+  }
+  if (typeof job === "string") {
+    return { state: job, group, attempt: job === "unknown" ? 0 : 1 };
+  }
+  const { failures, held, end, result } = job;
+  const error = failures.at(-1)?.reason ?? "";
+  if (end === undefined) {
+    return { state: stateOf(job), group, attempt: failures.length + 1, percent: held?.progress?.percent, progressText: held?.progress?.text, error };
+  }
+  if (end === "acked") {
+    return { state: "finished", outcome: "acknowledged", group, attempt: failures.length + 1, result };
+  }
+  const failed = { outcome: "dead-lettered", reason: end === "rejected" ? end : "max-deliveries", error, group };
+  if (waits) {
+    const details = { ...failed, attempt: `${failures.length}` };
+    throw new RefusedError("message-failed", `message ${formatId(id)} is a dead letter: ${error}`, { number: FAILED, details });
+  }
+  return { state: "dead-letter", ...failed, attempt: failures.length };
+}
+
+function stateOf({ held, failures, snoozes }: Job): string {
+  if (held !== undefined) {
+    return "in-flight";
+  }
+  if (failures.length > 0) {
+    return "retrying";
+  }
+  return snoozes === undefined ? "waiting" : "snoozed";
+}

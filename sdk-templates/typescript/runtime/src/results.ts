@@ -1,0 +1,58 @@
+// The second kind of handler: what it returns leaves with the ack, as the message's result. `status` is the side that reads it.
+
+import type { Delivery } from "./delivery.js";
+import { invalid } from "./errors.js";
+import { reasonOf } from "./failure.js";
+import { type Need, V0_1_1 } from "./features.js";
+import { RejectError, checkReturned } from "./verdicts.js";
+
+/** An older broker would take the ack and drop the result, so such a handler gets no message from it. */
+export const RESULTS: Need = [V0_1_1, "results"];
+
+/** The largest result that a broker keeps. */
+const RESULT_BYTES_MAX = 64 * 1024;
+
+/** What a handler of `process` returns: the result, or nothing for an ack without one. */
+export type Processed<R> = R | undefined | void | Promise<R | undefined | void>;
+
+/** How a queue writes its results. */
+export interface ResultWriter<R> {
+  /** The fingerprint of the contract. */
+  readonly contract: Uint8Array;
+  encode(result: R): Uint8Array;
+}
+
+/** Where there is no contract, a result is bytes. */
+export const RAW_RESULTS: ResultWriter<Uint8Array> = {
+  contract: new Uint8Array(0),
+  encode(result) {
+    if (!ArrayBuffer.isView(result)) {
+      throw invalid("without a contract it must be a Uint8Array");
+    }
+    // It is sent later, and the handler may use its buffer again.
+    return new Uint8Array(result.buffer, result.byteOffset, result.byteLength).slice();
+  },
+};
+
+/** Makes a handler of the first kind. A result that cannot be sent rejects its message, because a retry would do the work again. */
+export function returning<T, C, R>(
+  handler: (message: Delivery<T>, context: C) => Processed<R>,
+  { contract, encode }: ResultWriter<R>,
+): (message: Delivery<T>, context: C) => Promise<void> {
+  return async (message, context) => {
+    const value = await handler(message, context);
+    checkReturned(value);
+    if (value === undefined || value === null) {
+      return;
+    }
+    try {
+      const result = encode(value);
+      if (result.length > RESULT_BYTES_MAX) {
+        throw invalid(`it has ${result.length} bytes; return at most ${RESULT_BYTES_MAX}`);
+      }
+      message.returned(result, contract);
+    } catch (error) {
+      throw new RejectError(`the result cannot be sent: ${reasonOf(error)}`);
+    }
+  };
+}
