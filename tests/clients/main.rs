@@ -16,6 +16,8 @@ mod macros;
 mod python;
 // Python: Django and FastAPI in their web servers.
 mod python_web;
+// TypeScript and Python: status, progress, results, unique keys and parts.
+mod results;
 // Rust: pulling, leases, readers, groups, dead letters.
 mod rust;
 // Rust: the crate that programs depend on.

@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::disturbances;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::broker_with_contract;
+use crate::support::examples::{broker_with_contract, register_reports};
 use crate::support::page::Page;
 use crate::support::project::broker_with_examples;
 use crate::support::python::{check_types, interpreter};
@@ -105,6 +105,7 @@ from queues import qwerq, sync
 from queues.qwerq import testing
 from queues.shop.v1.order_pb2 import Order
 from queues.shop.v1.pricing_pb2 import Quote, QuoteRequest
+from queues.shop.v1.report_pb2 import Report, ReportRequest
 from worker import worker
 
 class settings:
@@ -124,7 +125,9 @@ async def page(
     let Some(python) = interpreter() else { return };
     let folder = tempfile::tempdir().expect("a temporary directory");
     let page = Page::read("docs/sdk-python.md");
-    page.run(&broker_with_examples("orders"), folder.path(), |_| {});
+    let broker = broker_with_examples("orders");
+    register_reports(&broker);
+    page.run(&broker, folder.path(), |_| {});
     for (at, block) in page.code("python").iter().enumerate() {
         let name = if at == 0 { "worker.py".to_owned() } else { format!("line_{}.py", block.line) };
         let is_module = block.text.starts_with("import ") || block.text.starts_with("from ");

@@ -105,6 +105,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
         declare const orders: { id: string }[];\n";
     let Some(modules) = node_modules() else { return };
     let broker = broker_with_examples("orders");
+    examples::register_reports(&broker);
     let (page, folder) = (Page::read("docs/sdk-typescript.md"), project(&modules));
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("ts");

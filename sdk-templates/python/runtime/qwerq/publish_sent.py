@@ -160,8 +160,8 @@ def resolve(work: Work, entries: Sequence[Receipt], results: Sequence[Published 
             continue
         if entry.retry:
             work.retry_keys.settle(entry.retry)
-            if isinstance(result, Published):
-                # To its caller a message that the client sent twice was published once.
+            if isinstance(result, Published) and (entry.maybe_stored or not entry.needs_0_1_1):
+                # To its caller a message that the client sent twice was published once. One that left once is a duplicate by its unique key or parts.
                 result.duplicate = False
         entry.resolve(result)
         messages += entry.messages

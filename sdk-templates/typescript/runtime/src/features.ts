@@ -15,7 +15,7 @@ const FLOW_OPTIONS: Need = [FLOW_CONTROL, "lanes, priorities and delay keys"];
 const SET_OPTIONS: Need = [V0_1_1, "a longest delay, unique keys and parts"];
 
 const FLOW_QUEUE_OPTIONS = ["laneBy", "laneMaxMessages", "maxInFlight", "rate", "laneMaxInFlight", "laneRate"];
-const RECORD_QUEUE_OPTIONS = ["keepFinishedMs", "keepFinishedBytes", "findBy"];
+const NEWEST_QUEUE_OPTIONS = ["keepFinishedMs", "keepFinishedBytes", "findBy", "burst", "laneBurst"];
 
 /** The newest feature that the options of a message need. */
 export function neededByMessage(options: PublishOptions): Need | undefined {
@@ -28,8 +28,8 @@ export function neededByMessage(options: PublishOptions): Need | undefined {
 /** The newest feature that the options of a queue need. */
 export function neededByQueue(options: Readonly<Record<string, unknown>>): Need | undefined {
   const has = (names: string[]): boolean => names.some((name) => (options[name] ?? undefined) !== undefined);
-  if (has(RECORD_QUEUE_OPTIONS)) {
-    return [V0_1_1, "records of finished messages"];
+  if (has(NEWEST_QUEUE_OPTIONS)) {
+    return [V0_1_1, "records of finished messages and bursts"];
   }
   return has(FLOW_QUEUE_OPTIONS) ? [FLOW_CONTROL, "lanes and limits of deliveries"] : undefined;
 }

@@ -5,6 +5,7 @@ import { onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
 import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from "./errors.js";
 import { reasonOf } from "./failure.js";
+import { V0_1_1 } from "./features.js";
 import { checkFlowOptions } from "./flow_control.js";
 import { type Entry, Batcher } from "./publish_batch.js";
 import { type Item, type Published, type PublishOptions, encodeItem, hasKey, itemSize } from "./publish.js";
@@ -148,9 +149,9 @@ export class Publisher {
       const done: (Published | QwerqError)[] = [];
       let missing = items.length;
       const batcher = this.#batcher(queue, contract);
-      const entries = items.map((item, at) =>
+      const entries: Entry[] = items.map((item, at) =>
         entryOf(item, (result) => {
-          done[at] = this.#asAsked(item.retry, result);
+          done[at] = this.#asAsked(item.retry, result, entries[at]);
           missing -= 1;
           if (missing === 0) {
             forget();
@@ -223,20 +224,21 @@ export class Publisher {
     }
   }
 
-  /** To its caller a message that the client sent twice was published once. */
-  #asAsked(retry: number | undefined, result: Published | QwerqError): Published | QwerqError {
+  /** To its caller a message that the client sent twice was published once. One that left once is a duplicate by its unique key or its parts. */
+  #asAsked(retry: number | undefined, result: Published | QwerqError, entry: Entry | undefined): Published | QwerqError {
     this.#settle(retry);
-    return retry === undefined || result instanceof Error || !result.duplicate ? result : { ...result, duplicate: false };
+    const isOwn = entry?.item.needs?.[0] === V0_1_1 && !entry.maybeStored;
+    return retry === undefined || result instanceof Error || !result.duplicate || isOwn ? result : { ...result, duplicate: false };
   }
 
   #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Promise<Published> {
     return new Promise((resolve, reject) => {
       const { retry } = item;
-      const entry = entryOf(item, (given) => {
+      const entry: Entry = entryOf(item, (given) => {
         forget?.();
         this.#window.give(1, cost);
         generation.end();
-        const result = this.#asAsked(retry, given);
+        const result = this.#asAsked(retry, given, entry);
         if (result instanceof Error) {
           reject(result);
         } else {
