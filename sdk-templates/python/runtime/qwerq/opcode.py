@@ -121,6 +121,8 @@ RECORD_LIST = 0xD5
 RECORDS = 0xD6
 RECORD_GET = 0xD7
 RECORDS_PURGE = 0xD8
+MESSAGES_PURGE = 0xE8
+MESSAGES_PURGED = 0xE9
 
 _NAMES = {number: name for name, number in list(globals().items()) if name.isupper() and isinstance(number, int)}
 

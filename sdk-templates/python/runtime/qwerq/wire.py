@@ -346,6 +346,8 @@ class QueueOptions:
     keep_finished_ms: int | None = None
     keep_finished_bytes: int | None = None
     find_by: str | None = None
+    burst: int | None = None
+    lane_burst: int | None = None
 
 
 @dataclass

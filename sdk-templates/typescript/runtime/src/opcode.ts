@@ -122,3 +122,5 @@ export const RecordList = 0xd5;
 export const Records = 0xd6;
 export const RecordGet = 0xd7;
 export const RecordsPurge = 0xd8;
+export const MessagesPurge = 0xe8;
+export const MessagesPurged = 0xe9;
