@@ -33,10 +33,12 @@ fn broker() -> Broker {
     let proto = root().join("tests/data/go/shop.proto");
     let proto = proto.to_str().expect("a path in UTF-8");
     run(&broker, &["queue", "create", "log", "--mode", "stream"]);
-    for queue in ["orders", "dedup", "many", "settled", "renewed", "fetched", "handled", "log"] {
+    for queue in ["orders", "dedup", "many", "settled", "renewed", "fetched", "handled", "log", "pages"] {
         run(&broker, &["schema", "register", "-q", queue, "-p", proto, "-m", "shop.v1.Order"]);
     }
     run(&broker, &["schema", "register", "-p", proto, "--service", "shop.v1.Pricing"]);
+    run(&broker, &["queue", "create", "reports", "--keep-finished", "1h"]);
+    run(&broker, &["schema", "register", "-q", "reports", "-p", proto, "-m", "shop.v1.QuoteRequest", "--result", "shop.v1.Quote"]);
     broker
 }
 
@@ -44,7 +46,9 @@ fn broker() -> Broker {
 fn module(broker: &Broker) -> (tempfile::TempDir, PathBuf) {
     let dir = go::module("example.com/shop");
     let path = dir.path().to_owned();
-    fs::copy(root().join("tests/data/go/conversation_test.go"), path.join("conversation_test.go")).expect("copied");
+    for file in ["conversation_test.go", "results_test.go"] {
+        fs::copy(root().join("tests/data/go").join(file), path.join(file)).expect("copied");
+    }
     let out = path.join("queues");
     run(broker, &["gen", "--lang", "go", "--out", out.to_str().expect("a path in UTF-8")]);
     run(broker, &["gen", "--lang", "go", "--check", "--out", out.to_str().expect("a path in UTF-8")]);
@@ -92,6 +96,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
         return;
     }
     let broker = broker_with_examples("orders.created");
+    examples::register_reports(&broker);
     let (page, folder) = (Page::read("docs/sdk-go.md"), go::module("example.com/shop"));
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("go");

@@ -59,7 +59,7 @@ fn fixture() -> PathBuf {
 }
 
 /// A broker with the fixture's contracts, on which `reports` keeps records.
-pub(crate) fn broker() -> Broker {
+fn broker() -> Broker {
     let broker = Broker::start(&[]);
     done(&broker, &["queue", "create", "reports", "--keep-finished", "1h"]);
     let pushed = broker.command(&["gen", "push"]).current_dir(fixture()).finish();

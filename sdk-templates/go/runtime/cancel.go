@@ -38,19 +38,27 @@ func (q *Queue[M]) CancelByID(ctx context.Context, id MessageID) (removed bool, 
 }
 
 func (c *Client) cancelDelayed(ctx context.Context, message *wireCancelDelayed) (bool, error) {
-	// The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
-	for _, earlier := range c.unanswered(message.Queue) {
-		select {
-		case <-earlier.done:
-		case <-ctx.Done():
-			return false, ctx.Err()
-		}
+	if err := c.afterEarlierPublishes(ctx, message.Queue); err != nil {
+		return false, err
 	}
 	// It does not repeat: a second request would answer false for a message that the first one has removed.
 	r := &request{op: opCancelDelayed, flowControl: "cancelling a delayed message"}
 	var cancelled wireDelayedCancelled
 	err := c.exchange(ctx, r, message, opDelayedCancelled, &cancelled)
 	return cancelled.Removed, err
+}
+
+// afterEarlierPublishes waits for the results of what this client has submitted to the queue, so that a request overtakes no publish.
+func (c *Client) afterEarlierPublishes(ctx context.Context, queue string) error {
+	// The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
+	for _, earlier := range c.unanswered(queue) {
+		select {
+		case <-earlier.done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // generation counts the publishes to a destination between two cancels that have no result yet. Guarded by the client's lock.

@@ -63,6 +63,10 @@ const (
 	ErrWrongMessageState Code = 1034
 	// ErrGroupNotDeclared: The queue has no such group, and its consumers may not create one.
 	ErrGroupNotDeclared Code = 1036
+	// ErrRecordsOff: The queue keeps no records, so nobody can wait for one of its messages.
+	ErrRecordsOff Code = 1037
+	// ErrMessageFailed: The awaited message became a dead letter, was dropped, or has expired.
+	ErrMessageFailed Code = 1038
 	// ErrSchemaViolation: The payload breaks the queue's contract.
 	ErrSchemaViolation Code = 1101
 	// ErrContractRequired: Strict mode: the queue has no contract.
@@ -153,6 +157,8 @@ var codeNames = map[Code]string{
 	ErrMessageNotFound:     "message-not-found",
 	ErrWrongMessageState:   "wrong-message-state",
 	ErrGroupNotDeclared:    "group-not-declared",
+	ErrRecordsOff:          "records-off",
+	ErrMessageFailed:       "message-failed",
 	ErrSchemaViolation:     "schema-violation",
 	ErrContractRequired:    "contract-required",
 	ErrSchemaNotFound:      "schema-not-found",

@@ -23,9 +23,10 @@ type consumeOptions struct {
 	contract       []byte
 	reads          *wireReads
 	// Of a handler only.
-	timeout      time.Duration
-	adaptive     bool
-	handlerPlace string
+	timeout        time.Duration
+	adaptive       bool
+	handlerPlace   string
+	returnsResults bool
 	// Of a handler of batches only.
 	inBatches bool
 	batchSize int
@@ -38,7 +39,9 @@ type consumeOptions struct {
 // newHandlerOptions are those of a handler. Its prefetch adapts to lanes, priorities and limits, unless the user has chosen one, or batches.
 func newHandlerOptions(handler any, options []ConsumeOption) *consumeOptions {
 	o := newConsumeOptions(options)
-	definedAs(handler)(o)
+	if !o.returnsResults {
+		definedAs(handler)(o)
+	}
 	o.concurrency = max(o.concurrency, 1)
 	o.adaptive = !o.prefetchChosen && !o.inBatches
 	return o

@@ -1,11 +1,12 @@
-// Lanes, priorities, limits and delay keys need the feature `flow-control` of HELLO: an older broker would ignore their fields. Only the
-// connection that writes a frame knows its broker, so the session checks for the feature each time that it sends.
+// Lanes, priorities, limits and delay keys need the feature `flow-control` of HELLO, and newer options `0.1.1`: an older broker would ignore their fields.
+// Only the connection that writes a frame knows its broker, so the session checks for the feature each time that it sends.
 
 package qwerq
 
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 const (
@@ -24,6 +25,20 @@ func Priority(priority int) PublishOption { return func(o *publishOptions) { o.p
 
 // DelayKey names a delayed message. It replaces the delayed message with the same key, and Cancel removes it. At most 256 bytes.
 func DelayKey(key string) PublishOption { return func(o *publishOptions) { o.delayKey = key } }
+
+// MaxDelay, with a DelayKey: the message is due after so long at the latest. Messages that replace it inherit that time.
+func MaxDelay(delay time.Duration) PublishOption {
+	return func(o *publishOptions) { o.maxDelay = &delay }
+}
+
+// UniqueKey: the publish is a Duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes. It cannot go with a delay or
+// with parts.
+func UniqueKey(key string) PublishOption { return func(o *publishOptions) { o.uniqueKey = key } }
+
+// needV011 reports whether the options need the feature `0.1.1`.
+func (o *publishOptions) needV011() bool {
+	return o.maxDelay != nil || o.uniqueKey != "" || o.parts != nil || o.part != nil
+}
 
 // needFlowControl reports whether a broker that ignores the options would do something else. The default values mean the same to every broker.
 func (o *publishOptions) needFlowControl() bool {
@@ -75,6 +90,12 @@ func (c *Client) CreateQueueWithFlow(ctx context.Context, name string, options Q
 func (c *Client) withoutFlowControl(b *batch) *batch {
 	may := func(e *entry) bool { return !e.receipt.needsFlowControl }
 	return c.keep(b, may, func() error { return unsupported("lanes, priorities and delay keys", !b.lostAt.IsZero()) })
+}
+
+// withoutV011 is the same for the feature `0.1.1`.
+func (c *Client) withoutV011(b *batch) *batch {
+	may := func(e *entry) bool { return !e.receipt.needsV011 }
+	return c.keep(b, may, func() error { return unsupported("unique keys, MaxDelay and parts", !b.lostAt.IsZero()) })
 }
 
 // unsupported: the broker lacks the feature, which `what` needs. With maybeStored an earlier connection has sent the request to a newer broker.

@@ -47,6 +47,8 @@ type lease struct {
 	message      MessageID
 	// The call of a handler that has begun the message.
 	run atomic.Pointer[run]
+	// What that handler has returned; nil: no result.
+	result atomic.Pointer[ackResult]
 	// The broker has said that it has ended the lease.
 	ended atomic.Bool
 	// What whoever takes the message waits for first; nil: nothing.
@@ -69,7 +71,8 @@ type say struct {
 	reason   string
 	stack    string
 	snooze   bool
-	waiting  bool // nobody has taken the messages, so the broker may recall them
+	waiting  bool       // nobody has taken the messages, so the broker may recall them
+	result   *ackResult // of an ack; each is another pointer, so that it gets a frame of its own
 }
 
 type note struct {
@@ -87,6 +90,9 @@ func (n *note) payload() []byte {
 	rest := wireSettle{Confirm: n.waiters != nil, Reason: n.reason, VisibilityTimeoutMS: n.lengthMS, Waiting: n.waiting, Snooze: n.snooze, Stack: n.stack}
 	if n.hasDelay {
 		rest.DelayMS = &n.delayMS
+	}
+	if n.result != nil {
+		rest.Result, rest.Contract = &n.result.payload, []byte(n.result.contract)
 	}
 	return append(buf, marshal(&rest)...)
 }
@@ -286,6 +292,7 @@ func (s *session) lose(subscription uint32) {
 func (s *session) drop(l *lease) {
 	l.held = false
 	delete(s.leases, l)
+	delete(s.reports, l)
 }
 
 // take: the program has got the message. Under the lock.
@@ -323,8 +330,11 @@ func (c *Client) settle(l *lease, what say, confirm bool) (chan error, error) {
 			c.sayBeforeClose(line{event: "a snooze counts an attempt; update the broker", queue: l.queue, why: what.reason})
 		}
 	}
+	// The last report leaves before the settlement, so that a test sees it.
+	l.session.sayReport(l)
 	l.session.drop(l)
-	waiter := l.session.write(what, l.id, confirm)
+	// The client logs the refusal of a result, so it asks for the answer.
+	waiter := l.session.write(what, l.id, confirm || what.result != nil)
 	c.ring()
 	return waiter, nil
 }

@@ -114,6 +114,17 @@ const (
 	opMessageDrop           opcode = 0xc6
 	opDeadLettersByError    opcode = 0xc8
 	opDeadLetterKinds       opcode = 0xc9
+	opFind                  opcode = 0xd0
+	opFound                 opcode = 0xd1
+	opMessageStatus         opcode = 0xd2
+	opMessageStatusResponse opcode = 0xd3
+	opProgress              opcode = 0xd4
+	opRecordList            opcode = 0xd5
+	opRecords               opcode = 0xd6
+	opRecordGet             opcode = 0xd7
+	opRecordsPurge          opcode = 0xd8
+	opMessagesPurge         opcode = 0xe8
+	opMessagesPurged        opcode = 0xe9
 )
 
 var opcodeNames = map[opcode]string{
@@ -226,4 +237,15 @@ var opcodeNames = map[opcode]string{
 	opMessageDrop:           "MESSAGE_DROP",
 	opDeadLettersByError:    "DEAD_LETTERS_BY_ERROR",
 	opDeadLetterKinds:       "DEAD_LETTER_KINDS",
+	opFind:                  "FIND",
+	opFound:                 "FOUND",
+	opMessageStatus:         "MESSAGE_STATUS",
+	opMessageStatusResponse: "MESSAGE_STATUS_RESPONSE",
+	opProgress:              "PROGRESS",
+	opRecordList:            "RECORD_LIST",
+	opRecords:               "RECORDS",
+	opRecordGet:             "RECORD_GET",
+	opRecordsPurge:          "RECORDS_PURGE",
+	opMessagesPurge:         "MESSAGES_PURGE",
+	opMessagesPurged:        "MESSAGES_PURGED",
 }

@@ -100,7 +100,7 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	l := c.publishQueueOf(to)
 	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
-	receipt.end, receipt.needsFlowControl = end, encoded.needsFlowControl
+	receipt.end, receipt.needsFlowControl, receipt.needsV011 = end, encoded.needsFlowControl, encoded.needsV011
 	if is == unattended {
 		receipt.submittedTo = to.queue
 	}
@@ -181,7 +181,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 	for i, encoded := range all {
 		item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 		receipt := b.append(item, keyed, retry, 0, 0)
-		receipt.end, receipt.needsFlowControl = ends[i], encoded.needsFlowControl
+		receipt.end, receipt.needsFlowControl, receipt.needsV011 = ends[i], encoded.needsFlowControl, encoded.needsV011
 	}
 	c.mu.Unlock()
 	if err := c.checkFrame(len(b.items)); err != nil {
@@ -249,16 +249,21 @@ type encoded struct {
 	item             []byte
 	keyed            bool
 	needsFlowControl bool
+	needsV011        bool
 }
 
-func (m *Outgoing) encode(to destination) (encoded, error) {
-	var o publishOptions
+func (m *Outgoing) options() (o publishOptions) {
 	for _, option := range m.Options {
 		option(&o)
 	}
+	return o
+}
+
+func (m *Outgoing) encode(to destination) (encoded, error) {
+	o := m.options()
 	if err := cmp.Or(checkText("queue", to.queue), o.check()); err != nil {
 		return encoded{}, err
 	}
 	item := make([]byte, 0, len(m.Payload)+64)
-	return encoded{appendItem(item, m.Payload, &o), o.idempotencyKey != "", o.needFlowControl()}, nil
+	return encoded{appendItem(item, m.Payload, &o), o.idempotencyKey != "", o.needFlowControl(), o.needV011()}, nil
 }

@@ -65,6 +65,7 @@ type Receipt struct {
 	end              func(Result) // what the hooks want to know the result by; nil: nothing
 	generation       *generation
 	needsFlowControl bool
+	needsV011        bool
 	submittedTo      string // the queue, if the program may never ask for the result
 }
 
@@ -174,8 +175,8 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 		}
 		e.receipt.published, e.receipt.err = result(position)
 		if e.retry != 0 {
-			// To its caller a message that the client sent twice was published once.
-			e.receipt.published.Duplicate = false
+			// To its caller a message that the client sent twice was published once. One that it sent once is a duplicate by its unique key or its parts.
+			e.receipt.published.Duplicate = e.receipt.published.Duplicate && e.receipt.needsV011 && b.lostAt.IsZero()
 			c.retryKeys.settle(e.retry)
 		}
 		if r := e.receipt; r.err != nil && r.submittedTo != "" {

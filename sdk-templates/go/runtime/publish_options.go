@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -29,6 +30,11 @@ type publishOptions struct {
 	lane           string
 	priority       *int
 	delayKey       string
+	maxDelay       *time.Duration
+	uniqueKey      string
+	parts          *int
+	partsGroup     string
+	part           *Part
 	each           func(place int) []PublishOption
 }
 
@@ -41,6 +47,7 @@ func (o *publishOptions) check() error {
 	return cmp.Or(
 		o.headers.check(), checkText("ordering key", o.orderingKey), checkLength("lane", o.lane, laneBytesMax),
 		checkLength("delay key", o.delayKey, delayKeyBytesMax), checkDuration("delay", o.delay), checkDuration("time to live", o.ttl),
+		checkDuration("longest delay", o.maxDelay), checkLength("unique key", o.uniqueKey, keyBytesMax), o.checkParts(),
 	)
 }
 
@@ -127,7 +134,7 @@ func checkBatchKey(batch []PublishOption, count int) error {
 		"the idempotency key of a batch gets the place of each message behind it: that makes %d bytes, at most %d are allowed", longest, keyBytesMax))
 }
 
-// keyBytesMax is how long an idempotency key may be.
+// keyBytesMax is how long an idempotency key or a unique key may be.
 const keyBytesMax = 1024
 
 // Delay: deliver no sooner than so long from now. A publish with a negative delay fails; DeliverAt takes a time that may have passed.
@@ -163,6 +170,20 @@ func (id MessageID) String() string {
 	return crockford.EncodeToString(padded[:])[6:]
 }
 
+// ParseMessageID reads what String or Hex has written, such as an id that another process has passed on.
+func ParseMessageID(text string) (id MessageID, err error) {
+	if raw, err := hex.DecodeString(text); err == nil && len(raw) == len(id) {
+		return MessageID(raw), nil
+	}
+	// The decoder skips line ends, so the id must give the text again.
+	if padded, err := crockford.DecodeString("000000" + strings.ToUpper(text)); err == nil && len(padded) == 20 {
+		if id := MessageID(padded[4:]); strings.EqualFold(id.String(), text) {
+			return id, nil
+		}
+	}
+	return id, Fail(ErrInvalidArgument, "a message id is a ULID of 26 letters and digits, or 32 hexadecimal digits")
+}
+
 // Hex is the id in hexadecimal.
 func (id MessageID) Hex() string { return hex.EncodeToString(id[:]) }
 
@@ -190,7 +211,7 @@ type Published struct {
 	Delayed bool
 	// SchemaVersion is the contract version that accepted it; 0 on a queue without one.
 	SchemaVersion uint32
-	// Duplicate: the idempotency key was known, and nothing was stored.
+	// Duplicate: the idempotency key, the unique key or the set of parts was known, and nothing was stored.
 	Duplicate bool
 	// ContractUnknown: the broker does not know the contract that this publisher was generated from; the active version judged instead.
 	ContractUnknown bool
@@ -200,6 +221,8 @@ type Published struct {
 	DeadLettered error
 	// Replaced: the message has replaced a delayed one with the same DelayKey.
 	Replaced bool
+	// Late: the message is stored, but it is a part that nothing waits for any more.
+	Late bool
 }
 
 // Fields of PublishItem.
@@ -215,6 +238,11 @@ const (
 	itemLane
 	itemPriority
 	itemDelayKey
+	_ // the attachment
+	itemMaxDelay
+	itemUniqueKey
+	itemParts
+	itemPart
 )
 
 // appendItem appends a PublishItem. Publishing is the hot path, so it does not go through codec.go.
@@ -244,7 +272,11 @@ func appendItem(buf, payload []byte, o *publishOptions) []byte {
 	if o.priority != nil {
 		buf = appendVarint(buf, itemPriority, uint64(*o.priority))
 	}
-	return appendString(buf, itemDelayKey, o.delayKey)
+	buf = appendString(buf, itemDelayKey, o.delayKey)
+	if o.maxDelay != nil {
+		buf = appendVarint(buf, itemMaxDelay, milliseconds(*o.maxDelay))
+	}
+	return appendParts(appendString(buf, itemUniqueKey, o.uniqueKey), o)
 }
 
 // keyText is an idempotency key as text. No consumer reads it, so a key of other bytes is written in hexadecimal digits.
@@ -277,7 +309,7 @@ func (r *wirePublishResult) published(ack *wirePublishAck) (Published, error) {
 		return Published{}, r.Error.fromWire()
 	}
 	p := Published{
-		Delayed: r.Seq == nil, SchemaVersion: r.SchemaVersion, Duplicate: r.Duplicate, Replaced: r.Replaced,
+		Delayed: r.Seq == nil, SchemaVersion: r.SchemaVersion, Duplicate: r.Duplicate, Replaced: r.Replaced, Late: r.Late,
 		ContractUnknown: ack.ContractUnknown, Durability: Durability(ack.Durability), DeadLettered: r.Error.fromWire(),
 	}
 	copy(p.ID[:], r.ID)

@@ -25,6 +25,8 @@ type Contract struct {
 	Fingerprint string
 	// Reads lists the fields that consumers read; nil: all. See the option Reads.
 	Reads []string
+	// ResultType is the full protobuf name of its results; empty where handlers return none.
+	ResultType string
 }
 
 func (k *Contract) fingerprint() []byte {
@@ -91,6 +93,15 @@ func (q *Queue[M]) PublishBatch(ctx context.Context, messages []M, options ...Pu
 
 // PublishAtomic publishes all or none, in one frame.
 func (q *Queue[M]) PublishAtomic(ctx context.Context, messages []M, options ...PublishOption) ([]Published, error) {
+	outgoing, err := encodeAll(messages, options)
+	if err != nil {
+		return nil, err
+	}
+	return q.client.publishAtomic(ctx, q.to, outgoing)
+}
+
+// encodeAll encodes a batch of which nothing is sent if one message is wrong.
+func encodeAll[M proto.Message](messages []M, options []PublishOption) ([]Outgoing, error) {
 	if err := checkBatchKey(options, len(messages)); err != nil {
 		return nil, err
 	}
@@ -102,7 +113,7 @@ func (q *Queue[M]) PublishAtomic(ctx context.Context, messages []M, options ...P
 		}
 		outgoing[i] = Outgoing{payload, optionsOf(options, i)}
 	}
-	return q.client.publishAtomic(ctx, q.to, outgoing)
+	return outgoing, nil
 }
 
 // Consume yields the messages of the queue until ctx ends, the loop is left or the subscription ends: with the error that ended it, once.

@@ -219,10 +219,18 @@ func (s *session) onSettled(n *note, f frame) error {
 			refused[lease.Index] = staleLease()
 		}
 	}
+	s.logRefusedResult(n, refused[0])
 	for i, waiter := range n.waiters {
 		waiter <- refused[uint32(i)]
 	}
 	return nil
+}
+
+// logRefusedResult: nobody waits for the answer to a handler's ack, so the log says what became of its result.
+func (s *session) logRefusedResult(n *note, err error) {
+	if n.result != nil && err != nil {
+		s.client.sayBeforeClose(line{event: "the broker refused a result", queue: n.result.queue, why: err.Error(), isError: true})
+	}
 }
 
 func (s *session) onError(id uint32, said error, now time.Time) error {
@@ -248,6 +256,7 @@ func (s *session) onError(id uint32, said error, now time.Time) error {
 		}
 		s.client.unsubscribed(r, said)
 	case kindNote:
+		s.logRefusedResult(r.note, said)
 		r.note.fail(said)
 	default:
 		if isOverloaded(said) && !r.mayWait() && r.refused < overloadedRetriesMax {

@@ -25,7 +25,9 @@ type request struct {
 	repeats bool
 	// What of it needs a broker with the feature `flow-control`; empty: nothing.
 	flowControl string
-	refused     int // how often the broker has answered `overloaded`
+	// The same for the feature `0.1.1`.
+	v011    string
+	refused int // how often the broker has answered `overloaded`
 	// Called once, under the client's lock; nil: nobody waits.
 	done func(answer)
 	// Where it ends in the stream of bytes: unless that much has been written, the broker cannot have acted on it.

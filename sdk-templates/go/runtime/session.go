@@ -46,11 +46,13 @@ type session struct {
 	leases          map[*lease]struct{}
 	calls           int // that wait for this side's answer
 	notes           []*note
-	noted, notedOut uint64        // things ever said about leases, and how many of them are written
-	caughtUp        time.Duration // since began: the last write, or when a message was last taken with nothing left to write
-	turn            chan struct{} // closed after the next write; nil: nobody waits for that
-	sweepDue        time.Time     // zero: nothing is to be renewed
-	unconfirmed     bool          // leases were settled without asking for a confirmation since the last one
+	reports         map[*lease]Progress // that have not left yet
+	reportsDue      time.Time           // no round of reports leaves before it
+	noted, notedOut uint64              // things ever said about leases, and how many of them are written
+	caughtUp        time.Duration       // since began: the last write, or when a message was last taken with nothing left to write
+	turn            chan struct{}       // closed after the next write; nil: nobody waits for that
+	sweepDue        time.Time           // zero: nothing is to be renewed
+	unconfirmed     bool                // leases were settled without asking for a confirmation since the last one
 	later           []later
 	heardAt, saidAt time.Time
 	question        uint32   // who is in the cluster
@@ -74,7 +76,7 @@ func (c *Client) newSession(l *link) *session {
 	now := time.Now()
 	s := &session{
 		client: c, address: l.address, conn: l.conn, reader: l.reader, agreed: l.agreed, began: now, heardAt: now, saidAt: now,
-		broken: make(chan error, 1), sent: map[uint32]*request{}, leases: map[*lease]struct{}{},
+		broken: make(chan error, 1), sent: map[uint32]*request{}, leases: map[*lease]struct{}{}, reports: map[*lease]Progress{},
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,6 +246,9 @@ func (s *session) deadline() time.Time {
 	if !s.sweepDue.IsZero() {
 		deadline = earlier(deadline, s.sweepDue)
 	}
+	if len(s.reports) > 0 {
+		deadline = earlier(deadline, s.reportsDue)
+	}
 	if s.draining {
 		deadline = earlier(deadline, s.drainUntil)
 	}
@@ -266,6 +271,7 @@ func (s *session) tick(now time.Time) error {
 		return protocolError("the broker was silent for %v", s.agreed.silence)
 	}
 	s.sweep(now)
+	s.sayReports(now)
 	if s.draining && !now.Before(s.drainUntil) {
 		// That the broker leaves is no failed attempt.
 		s.giveBack(false)
@@ -336,6 +342,14 @@ func (s *session) send(r *request) {
 		r.answer(answer{err: unsupported(r.flowControl, false)})
 		return
 	}
+	if r.v011 != "" && !s.agreed.v011 {
+		r.answer(answer{err: unsupported(r.v011, false)})
+		return
+	}
+	if r.kind == kindConsume && r.subscription.options.returnsResults && !s.agreed.v011 {
+		s.onConsumeRefused(r.subscription, unsupported("results", false), time.Now())
+		return
+	}
 	if len(r.payload)+4 > int(s.agreed.maxFrameBytes) {
 		r.answer(answer{err: tooLarge(len(r.payload), int(s.agreed.maxFrameBytes)-4)})
 		if r.batch != nil {
@@ -380,6 +394,9 @@ func (s *session) sendPublishes() {
 		}
 		if b = c.inTime(b); b != nil && !s.agreed.flowControl {
 			b = c.withoutFlowControl(b)
+		}
+		if b != nil && !s.agreed.v011 {
+			b = c.withoutV011(b)
 		}
 		if b == nil {
 			continue

@@ -53,6 +53,23 @@ type wirePublishItem struct {
 	Priority       *uint32       `wire:"10,priority"`
 	DelayKey       string        `wire:"11,delay_key"`
 	Attachment     []byte        `wire:"12,attachment"`
+	MaxDelayMS     *uint64       `wire:"13,max_delay_ms"`
+	UniqueKey      string        `wire:"14,unique_key"`
+	Parts          *wireParts    `wire:"15,parts"`
+	Part           *wirePart     `wire:"16,part"`
+}
+
+type wireParts struct {
+	Count uint32 `wire:"1,count"`
+	Group string `wire:"2,group"`
+	Ended []byte `wire:"3,ended"`
+}
+
+type wirePart struct {
+	Queue    string `wire:"1,queue"`
+	DelayKey string `wire:"2,delay_key"`
+	Index    uint32 `wire:"3,index"`
+	ID       []byte `wire:"4,id"`
 }
 
 type wirePublishAck struct {
@@ -69,6 +86,7 @@ type wirePublishResult struct {
 	Error         *wireError `wire:"5,error"`
 	DeadLettered  bool       `wire:"6,dead_lettered"`
 	Replaced      bool       `wire:"7,replaced"`
+	Late          bool       `wire:"8,late"`
 }
 
 type wireError struct {
@@ -155,6 +173,8 @@ type wireSettle struct {
 	Waiting             bool     `wire:"6,waiting"`
 	Snooze              bool     `wire:"7,snooze"`
 	Stack               string   `wire:"8,stack"`
+	Result              *[]byte  `wire:"9,result"`
+	Contract            []byte   `wire:"10,contract"`
 }
 
 type wireRecall struct {
@@ -256,6 +276,7 @@ type wireSchemaRegister struct {
 	DryRun           bool              `wire:"7,dry_run"`
 	CompatibilityFor string            `wire:"8,compatibility_for"`
 	Rules            string            `wire:"9,rules"`
+	ResultType       string            `wire:"10,result_type"`
 }
 
 type wireSourceFile struct {
@@ -282,6 +303,7 @@ type wireSchemaResponse struct {
 	ValueRules       uint32               `wire:"10,value_rules"`
 	Rules            string               `wire:"11,rules"`
 	RuleWarnings     []string             `wire:"12,rule_warnings"`
+	Notes            []string             `wire:"13,notes"`
 }
 
 type wireSchemaFinding struct {
@@ -344,6 +366,7 @@ type wireSchemaVersion struct {
 	RegisteredBy   string `wire:"7,registered_by"`
 	Active         bool   `wire:"8,active"`
 	Retired        bool   `wire:"9,retired"`
+	ResultType     string `wire:"10,result_type"`
 }
 
 type wireSchemaList struct {
@@ -391,6 +414,11 @@ type wireQueueOptions struct {
 	Groups              *string `wire:"29,groups"`
 	DeadLetterQueue     *string `wire:"30,dead_letter_queue"`
 	OnUnmatched         *string `wire:"31,on_unmatched"`
+	KeepFinishedMS      *uint64 `wire:"32,keep_finished_ms"`
+	KeepFinishedBytes   *uint64 `wire:"33,keep_finished_bytes"`
+	FindBy              *string `wire:"34,find_by"`
+	Burst               *uint32 `wire:"35,burst"`
+	LaneBurst           *uint32 `wire:"36,lane_burst"`
 }
 
 type wireQueueCreate struct {
@@ -447,6 +475,7 @@ type wireQueueInfo struct {
 	OldestWaitMS     *uint64            `wire:"14,oldest_wait_ms"`
 	Unmatched        uint64             `wire:"15,unmatched"`
 	UnmatchedDropped uint64             `wire:"16,unmatched_dropped"`
+	Records          *wireRecordsInfo   `wire:"17,records"`
 }
 
 type wireGroupInfo struct {
@@ -463,6 +492,30 @@ type wirePurged struct {
 	Messages uint64        `wire:"1,messages"`
 	NextSeq  *uint64       `wire:"2,next_seq"`
 	Searched *wireSearched `wire:"3,searched"`
+}
+
+type wireMessagesPurge struct {
+	Queue  string           `wire:"1,queue"`
+	Lane   *string          `wire:"2,lane"`
+	Filter string           `wire:"3,filter"`
+	DryRun bool             `wire:"4,dry_run"`
+	Cursor *wirePurgeCursor `wire:"5,cursor"`
+}
+
+type wirePurgeCursor struct {
+	BeganMS     uint64  `wire:"1,began_ms"`
+	EndSeq      uint64  `wire:"2,end_seq"`
+	EndDelayed  uint64  `wire:"3,end_delayed"`
+	AfterDue    uint64  `wire:"4,after_due"`
+	AfterNumber uint64  `wire:"5,after_number"`
+	UntilSeq    *uint64 `wire:"6,until_seq"`
+	FromSeq     uint64  `wire:"7,from_seq"`
+}
+
+type wireMessagesPurged struct {
+	Messages uint64           `wire:"1,messages"`
+	Next     *wirePurgeCursor `wire:"2,next"`
+	Searched *wireSearched    `wire:"3,searched"`
 }
 
 type wireGroupRequest struct {
@@ -602,10 +655,13 @@ type wireStoredPage struct {
 }
 
 type wireStoredMessage struct {
-	Message     *wireDelivered `wire:"1,message"`
-	DueAtMS     *uint64        `wire:"2,due_at_ms"`
-	ExpiresAtMS *uint64        `wire:"3,expires_at_ms"`
-	Attachment  []byte         `wire:"4,attachment"`
+	Message       *wireDelivered `wire:"1,message"`
+	DueAtMS       *uint64        `wire:"2,due_at_ms"`
+	ExpiresAtMS   *uint64        `wire:"3,expires_at_ms"`
+	Attachment    []byte         `wire:"4,attachment"`
+	LatestDueAtMS *uint64        `wire:"5,latest_due_at_ms"`
+	Parts         *wireParts     `wire:"6,parts"`
+	Part          *wirePart      `wire:"7,part"`
 }
 
 type wireCancelDelayed struct {
@@ -677,6 +733,7 @@ type wireScheduleSet struct {
 	Lane            *string       `wire:"11,lane"`
 	Priority        *uint32       `wire:"12,priority"`
 	TtlMS           *uint64       `wire:"13,ttl_ms"`
+	JitterMS        *uint64       `wire:"14,jitter_ms"`
 }
 
 type wireScheduleName struct {
@@ -714,6 +771,7 @@ type wireScheduleInfo struct {
 	Cause           string              `wire:"17,cause"`
 	CauseText       string              `wire:"18,cause_text"`
 	Warning         string              `wire:"19,warning"`
+	JitterMS        uint64              `wire:"20,jitter_ms"`
 }
 
 type wireScheduleTime struct {
@@ -773,6 +831,8 @@ type wireMessageState struct {
 	Failures        []*wireFailedAttempt `wire:"10,failures"`
 	ConsumerAddress string               `wire:"11,consumer_address"`
 	WaitsInClient   bool                 `wire:"12,waits_in_client"`
+	Percent         *uint32              `wire:"13,percent"`
+	ProgressText    string               `wire:"14,progress_text"`
 }
 
 type wireFailedAttempt struct {
@@ -796,6 +856,106 @@ type wireMessageInfo struct {
 	Message *wireDelivered      `wire:"1,message"`
 	States  []*wireMessageState `wire:"2,states"`
 	NextSeq *uint64             `wire:"3,next_seq"`
+}
+
+type wireRecordsInfo struct {
+	Count    uint64  `wire:"1,count"`
+	Bytes    uint64  `wire:"2,bytes"`
+	OldestMS *uint64 `wire:"3,oldest_ms"`
+	Missed   uint64  `wire:"4,missed"`
+}
+
+type wireTracked struct {
+	Message         *wireDelivered       `wire:"1,message"`
+	Group           string               `wire:"2,group"`
+	State           string               `wire:"3,state"`
+	Outcome         string               `wire:"4,outcome"`
+	Attempt         uint32               `wire:"5,attempt"`
+	Consumer        string               `wire:"6,consumer"`
+	DeliveredAtMS   *uint64              `wire:"7,delivered_at_ms"`
+	EndedAtMS       *uint64              `wire:"8,ended_at_ms"`
+	DueAtMS         *uint64              `wire:"9,due_at_ms"`
+	Failures        []*wireFailedAttempt `wire:"10,failures"`
+	Reason          string               `wire:"11,reason"`
+	Error           string               `wire:"12,error"`
+	Result          *[]byte              `wire:"13,result"`
+	ResultVersion   uint32               `wire:"14,result_version"`
+	Percent         *uint32              `wire:"15,percent"`
+	ProgressText    string               `wire:"16,progress_text"`
+	Record          *uint64              `wire:"17,record"`
+	PayloadBytes    uint64               `wire:"18,payload_bytes"`
+	PayloadLeftOut  bool                 `wire:"19,payload_left_out"`
+	Matched         string               `wire:"20,matched"`
+	DeadLetterQueue string               `wire:"21,dead_letter_queue"`
+}
+
+type wireFind struct {
+	Queue string `wire:"1,queue"`
+	Value string `wire:"2,value"`
+	Max   uint32 `wire:"3,max"`
+}
+
+type wireFound struct {
+	Messages []*wireTracked   `wire:"1,messages"`
+	More     bool             `wire:"2,more"`
+	Records  *wireRecordsInfo `wire:"3,records"`
+	FindBy   string           `wire:"4,find_by"`
+	Notes    []string         `wire:"5,notes"`
+}
+
+type wireMessageStatus struct {
+	Queue string `wire:"1,queue"`
+	ID    []byte `wire:"2,id"`
+	Group string `wire:"3,group"`
+	Waits bool   `wire:"4,waits"`
+}
+
+type wireMessageStatusResponse struct {
+	State         string  `wire:"1,state"`
+	Outcome       string  `wire:"2,outcome"`
+	Group         string  `wire:"3,group"`
+	Attempt       uint32  `wire:"4,attempt"`
+	Percent       *uint32 `wire:"5,percent"`
+	ProgressText  string  `wire:"6,progress_text"`
+	Result        *[]byte `wire:"7,result"`
+	ResultVersion uint32  `wire:"8,result_version"`
+	Error         string  `wire:"9,error"`
+	Reason        string  `wire:"10,reason"`
+	Withheld      bool    `wire:"11,withheld"`
+	PublishedAtMS uint64  `wire:"12,published_at_ms"`
+	DueAtMS       *uint64 `wire:"13,due_at_ms"`
+	EndedAtMS     *uint64 `wire:"14,ended_at_ms"`
+	Note          string  `wire:"15,note"`
+}
+
+type wireProgress struct {
+	LeaseID []byte `wire:"1,lease_id"`
+	Confirm bool   `wire:"2,confirm"`
+	Percent uint32 `wire:"3,percent"`
+	Text    string `wire:"4,text"`
+}
+
+type wireRecordList struct {
+	Queue   string  `wire:"1,queue"`
+	Group   string  `wire:"2,group"`
+	Outcome string  `wire:"3,outcome"`
+	Filter  string  `wire:"4,filter"`
+	SinceMS *uint64 `wire:"5,since_ms"`
+	UntilMS *uint64 `wire:"6,until_ms"`
+	Before  *uint64 `wire:"7,before"`
+	Max     uint32  `wire:"8,max"`
+}
+
+type wireRecordName struct {
+	Queue  string `wire:"1,queue"`
+	Record uint64 `wire:"2,record"`
+}
+
+type wireRecords struct {
+	Records  []*wireTracked   `wire:"1,records"`
+	Next     *uint64          `wire:"2,next"`
+	Searched *wireSearched    `wire:"3,searched"`
+	Info     *wireRecordsInfo `wire:"4,info"`
 }
 
 type wireStatus struct {

@@ -173,7 +173,7 @@ fn check(queue: String, before: Option<&ContractSource>, after: Option<&Contract
         (None, _) => return plain(queue, Standing::New),
         (_, None) => return plain(queue, Standing::Removed),
     };
-    let types = |contract: &ContractSource| (contract.message_type.clone(), contract.reply_type.clone());
+    let types = |contract: &ContractSource| (contract.message_type.clone(), contract.reply_type.clone(), contract.result_type.clone());
     if before.descriptor_set == after.descriptor_set && types(before) == types(after) {
         return plain(queue, Standing::Same);
     }

@@ -71,7 +71,7 @@ pub(super) async fn of_broker(broker: &BrokerArgs, wants: impl Fn(&str) -> bool,
             version: version.version,
             message_type: version.message_type,
             reply_type: Some(version.reply_type).filter(|name| !name.is_empty()),
-            result_type: None,
+            result_type: Some(version.result_type).filter(|name| !name.is_empty()),
             fingerprint,
             descriptor_set: schema.descriptor_set,
         });
@@ -171,7 +171,8 @@ impl Linked {
 }
 
 fn fingerprint(files: &StoredFiles, contract: &ContractSource) -> Result<[u8; 32], Failure> {
-    files.fingerprint(&contract.message_type, contract.reply_type.as_deref()).map_err(|error| refused(contract, &error))
+    let answer = qwerq_contracts::Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref());
+    files.fingerprint(&contract.message_type, answer).map_err(|error| refused(contract, &error))
 }
 
 fn refused(contract: &ContractSource, error: &SchemaError) -> Failure {

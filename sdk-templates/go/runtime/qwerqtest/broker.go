@@ -1,13 +1,16 @@
 // Package qwerqtest tests handlers without a broker. Its Broker takes a broker's place on this machine: a client connects to it, a Worker runs on
 // it, and the test gives the handlers messages, sees what became of each, and sees what they publish.
 //
-// It keeps nothing: no retries, no dead letter queue, no contracts, no limits. Calls go to whoever serves their queue on the same Broker.
+// It has no dead letter queue, no contracts and no limits, and no time passes. Calls go to whoever serves their queue on the same Broker. What is
+// published reaches a handler only after Forward.
 package qwerqtest
 
 import (
 	"encoding/binary"
+	"errors"
 	"net"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -27,8 +30,8 @@ type Broker struct {
 	closed      bool
 	connections map[*connection]struct{}
 	consumers   []*consumer
-	published   []Published
-	delayed     []delayed // neither replaced nor cancelled
+	stored      []*stored // in the order of their publishes
+	forwarded   []string
 	seqs        map[string]uint64
 	given       map[uint64]*given // by lease
 	lastLease   uint64
@@ -44,16 +47,12 @@ type consumer struct {
 	serves       bool
 }
 
-// delayed is a delayed message with its id.
-type delayed struct {
-	Published
-	id string
-}
-
 // given is a message that a handler has.
 type given struct {
 	connection *connection
 	settled    chan Handled
+	progress   *Progress
+	stored     *stored // nil: the test has delivered it
 }
 
 // call is one that waits for its reply.
@@ -84,6 +83,24 @@ type Message struct {
 	Priority *int
 	// DelayKey is the message's delay key.
 	DelayKey string
+	// Parts says how the parts have ended that it has waited for; nil: it has not waited for any.
+	Parts *PartCounts
+
+	id []byte
+}
+
+// PartCounts says how the parts of a message have ended.
+type PartCounts struct {
+	// Acknowledged, Failed and Missing are all parts together.
+	Acknowledged, Failed, Missing int
+}
+
+// Progress is how far a handler has said that it is.
+type Progress struct {
+	// Percent is from 0 to 100.
+	Percent int
+	// Text says what the handler did then.
+	Text string
 }
 
 // Settlement is what a consumer says about a message in the end.
@@ -112,6 +129,27 @@ type Handled struct {
 	Reason string
 	// RetryAfter is when it is to be delivered again, from now; nil: when the queue says.
 	RetryAfter *time.Duration
+	// Progress is the handler's last report; nil: it has made none.
+	Progress *Progress
+
+	// A pointer, so that tests can compare values of Handled.
+	result *[]byte
+}
+
+// Result is that of the ack, encoded; nil: it had none.
+func (h Handled) Result() []byte {
+	if h.result == nil {
+		return nil
+	}
+	return *h.result
+}
+
+// Decode reads the result into body.
+func (h Handled) Decode(body proto.Message) error {
+	if h.result == nil {
+		return errors.New("qwerqtest: the message was " + string(h.Settlement) + " without a result")
+	}
+	return proto.Unmarshal(*h.result, body)
 }
 
 // Published is a message that was published.
@@ -134,6 +172,16 @@ type Published struct {
 	Priority *int
 	// DelayKey is its delay key.
 	DelayKey string
+	// MaxDelay is its longest delay.
+	MaxDelay time.Duration
+	// UniqueKey is its unique key.
+	UniqueKey string
+	// Parts is how many parts it waits for; nil: it waits for none.
+	Parts *int
+	// PartsGroup is the group that ends them.
+	PartsGroup string
+	// PartIndex is which part it is; nil: it is none.
+	PartIndex *int
 }
 
 // Decode reads the message into body.
@@ -191,49 +239,35 @@ func (b *Broker) DeliverAll(queue string, messages ...Message) []Handled {
 	if to == nil {
 		b.t.Fatalf("qwerqtest: nobody consumes queue %q in group %q; does the test run the worker?", queue, messages[0].Group)
 	}
-	waits := b.hand(to, messages, payloads)
-	results := make([]Handled, len(waits))
-	for i, wait := range waits {
-		results[i] = <-wait
+	b.mu.Lock()
+	holders := b.hand(to, messages, payloads)
+	b.mu.Unlock()
+	results := make([]Handled, len(holders))
+	for i, holder := range holders {
+		results[i] = <-holder.settled
 	}
 	return results
 }
 
-// Published is what was published to the queue, in order. What Publish has returned for is in it.
+// Published is what was published to the queue, in order. What Publish has returned for is in it, unless it was a duplicate.
 func (b *Broker) Published(queue string) []Published {
+	return b.list(func(s *stored) bool { return s.Queue == queue })
+}
+
+// Delayed is the delayed messages of the queue that were neither replaced nor cancelled, in order. Only the end of its parts makes one due.
+func (b *Broker) Delayed(queue string) []Published {
+	return b.list(func(s *stored) bool { return s.Queue == queue && s.state == delayed })
+}
+
+func (b *Broker) list(is func(*stored) bool) (published []Published) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var published []Published
-	for _, p := range b.published {
-		if p.Queue == queue {
-			published = append(published, p)
+	for _, s := range b.stored {
+		if is(s) {
+			published = append(published, s.Published)
 		}
 	}
 	return published
-}
-
-// Delayed is the delayed messages of the queue that were neither replaced nor cancelled, in order. None of them falls due.
-func (b *Broker) Delayed(queue string) []Published {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	var left []Published
-	for _, d := range b.delayed {
-		if d.Queue == queue {
-			left = append(left, d.Published)
-		}
-	}
-	return left
-}
-
-// remove takes out the delayed message of the queue that has this delay key or this id, and reports whether there was one. Under the lock.
-func (b *Broker) remove(queue, delayKey, id string) bool {
-	at := slices.IndexFunc(b.delayed, func(d delayed) bool {
-		return d.Queue == queue && (delayKey != "" && d.DelayKey == delayKey || d.id == id)
-	})
-	if at >= 0 {
-		b.delayed = slices.Delete(b.delayed, at, at+1)
-	}
-	return at >= 0
 }
 
 // consumerOf waits for a consumer of the queue; nil: there is none.
@@ -272,21 +306,22 @@ func (b *Broker) change() {
 	b.changed = make(chan struct{})
 }
 
-// hand sends messages in one frame and gives where their settlements arrive.
-func (b *Broker) hand(to *consumer, messages []Message, payloads [][]byte) []chan Handled {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// hand sends messages in one frame and gives where their settlements arrive. Under the lock.
+func (b *Broker) hand(to *consumer, messages []Message, payloads [][]byte) []*given {
+	if len(messages) == 0 {
+		return nil
+	}
 	deliver := number(nil, 1, to.subscription)
-	waits := make([]chan Handled, len(messages))
+	holders := make([]*given, len(messages))
 	for i, message := range messages {
 		b.lastLease++
-		waits[i] = make(chan Handled, 1)
-		b.given[b.lastLease] = &given{to.connection, waits[i]}
+		holders[i] = &given{connection: to.connection, settled: make(chan Handled, 1)}
+		b.given[b.lastLease] = holders[i]
 		deliver = bytes(deliver, 2, message.encode(b.lastLease, b.seqs[to.queue], payloads[i]))
 		b.seqs[to.queue]++
 	}
 	to.connection.send(opMessage, 0, deliver)
-	return waits
+	return holders
 }
 
 func (m *Message) encode(lease, seq uint64, payload []byte) []byte {
@@ -298,10 +333,18 @@ func (m *Message) encode(lease, seq uint64, payload []byte) []byte {
 	encoded = number(encoded, 2, seq)
 	encoded = number(encoded, 3, uint64(max(m.Attempt, 1)))
 	encoded = number(encoded, 5, uint64(time.Hour.Milliseconds()))
-	encoded = bytes(encoded, 6, messageID(lease))
+	if m.id == nil {
+		m.id = messageID(lease)
+	}
+	encoded = bytes(encoded, 6, m.id)
 	encoded = number(encoded, 7, uint64(max(publishedAt.UnixMilli(), 0)))
 	for name, value := range m.Headers {
 		encoded = bytes(encoded, 9, bytes(bytes(nil, 1, []byte(name)), 2, []byte(value)))
+	}
+	if p := m.Parts; p != nil {
+		for suffix, count := range map[string]int{"": p.Acknowledged + p.Failed + p.Missing, "-acknowledged": p.Acknowledged, "-failed": p.Failed, "-missing": p.Missing} {
+			encoded = bytes(encoded, 9, text(text(nil, 1, "qwerq-parts"+suffix), 2, strconv.Itoa(count)))
+		}
 	}
 	encoded = bytes(encoded, 10, []byte(m.OrderingKey))
 	encoded = bytes(encoded, 11, []byte(m.Lane))
@@ -316,18 +359,27 @@ func leaseID(lease uint64) []byte { return binary.BigEndian.AppendUint64(make([]
 
 func messageID(n uint64) []byte { return binary.BigEndian.AppendUint64(make([]byte, 8, 16), n) }
 
-// settle tells the test what became of a message; false: nobody has it.
-func (b *Broker) settle(id []byte, handled Handled) bool {
+// leaseOf is the number in a lease id; 0: it is none of this broker's.
+func leaseOf(id []byte) uint64 {
 	if len(id) != 24 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(id[16:])
+}
+
+// settle tells the test what became of a message; false: nobody has it.
+func (b *Broker) settle(lease uint64, handled Handled) bool {
+	holder, ok := b.given[lease]
+	if !ok {
 		return false
 	}
-	lease := binary.BigEndian.Uint64(id[16:])
-	holder, ok := b.given[lease]
-	if ok {
-		delete(b.given, lease)
-		holder.settled <- handled
+	delete(b.given, lease)
+	handled.Progress = holder.progress
+	holder.settled <- handled
+	if holder.stored != nil {
+		holder.stored.settled(handled)
 	}
-	return ok
+	return true
 }
 
 func (b *Broker) close() {

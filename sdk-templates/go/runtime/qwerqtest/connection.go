@@ -14,38 +14,44 @@ import (
 
 // Opcodes; docs/protocol.md has them all, with the fields of their messages. A number is never reused.
 const (
-	opPublish             = 0x01
-	opPublishAck          = 0x02
-	opConsume             = 0x03
-	opMessage             = 0x04
-	opAck                 = 0x05
-	opNack                = 0x06
-	opError               = 0x07
-	opExtendVisibility    = 0x08
-	opExtendVisibilityAck = 0x09
-	opHeartbeat           = 0x0a
-	opUnsubscribe         = 0x0b
-	opConsumeAck          = 0x0c
-	opSettled             = 0x0d
-	opDone                = 0x0e
-	opCall                = 0x20
-	opCallResponse        = 0x21
-	opHello               = 0x40
-	opHelloAck            = 0x41
-	opCredit              = 0x58
-	opRelease             = 0x59
-	opReject              = 0x5a
-	opCancel              = 0x5d
-	opCancelDelayed       = 0xa0
-	opDelayedCancelled    = 0xa1
+	opPublish               = 0x01
+	opPublishAck            = 0x02
+	opConsume               = 0x03
+	opMessage               = 0x04
+	opAck                   = 0x05
+	opNack                  = 0x06
+	opError                 = 0x07
+	opExtendVisibility      = 0x08
+	opExtendVisibilityAck   = 0x09
+	opHeartbeat             = 0x0a
+	opUnsubscribe           = 0x0b
+	opConsumeAck            = 0x0c
+	opSettled               = 0x0d
+	opDone                  = 0x0e
+	opCall                  = 0x20
+	opCallResponse          = 0x21
+	opHello                 = 0x40
+	opHelloAck              = 0x41
+	opCredit                = 0x58
+	opRelease               = 0x59
+	opReject                = 0x5a
+	opCancel                = 0x5d
+	opCancelDelayed         = 0xa0
+	opDelayedCancelled      = 0xa1
+	opMessageStatus         = 0xd2
+	opMessageStatusResponse = 0xd3
+	opProgress              = 0xd4
 )
 
 // What is said about a request that cannot be carried out.
 const (
-	codeUnsupported   = 1015
-	codeNoResponders  = 2004
-	codeResponderLost = 2005
-	durable           = 1
+	codeInvalidArgument = 1001
+	codeUnsupported     = 1015
+	codeMessageNotFound = 1033
+	codeMessageFailed   = 1038
+	codeNoResponders    = 2004
+	codeResponderLost   = 2005
+	durable             = 1
 )
 
 // connection is a client's.
@@ -109,7 +115,11 @@ func (c *connection) send(op byte, request uint32, payload []byte) {
 }
 
 func (c *connection) refuse(request uint32, code uint64, name, message string) {
-	c.send(opError, request, bytes(bytes(number(nil, 1, code), 2, []byte(name)), 3, []byte(message)))
+	c.send(opError, request, refusal(code, name, message))
+}
+
+func refusal(code uint64, name, message string) []byte {
+	return text(text(number(nil, 1, code), 2, name), 3, message)
 }
 
 func (c *connection) read() {
@@ -148,16 +158,17 @@ func (c *connection) end() {
 	b.consumers = slices.DeleteFunc(b.consumers, func(consumer *consumer) bool { return consumer.connection == c })
 	for lease, holder := range b.given {
 		if holder.connection == c {
-			delete(b.given, lease)
-			holder.settled <- Handled{Settlement: Lost}
+			b.settle(lease, Handled{Settlement: Lost})
 		}
 	}
+	b.forward()
 }
 
 func (c *connection) receive(op byte, request uint32, m fields) {
 	b := c.broker
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	defer b.forward()
 	switch op {
 	case opHello:
 		ack := bytes(bytes(number(nil, 1, 1), 2, []byte("flow-control")), 2, []byte("0.1.1"))
@@ -185,6 +196,12 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 		if m.number(2) != 0 {
 			c.send(opExtendVisibilityAck, request, nil)
 		}
+	case opProgress:
+		if holder, ok := b.given[leaseOf(m.bytes(1))]; ok {
+			holder.progress = &Progress{int(m.number(3)), m.text(4)}
+		}
+	case opMessageStatus:
+		c.onStatus(request, m)
 	case opCall:
 		c.onCall(request, m)
 	case opCallResponse:
@@ -200,32 +217,9 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 }
 
 func (c *connection) onPublish(request uint32, m fields) {
-	b, queue := c.broker, m.text(1)
 	ack := []byte(nil)
 	for _, item := range m.all(2) {
-		item := parse(item)
-		published := Published{
-			Queue: queue, Payload: item.bytes(1), Headers: map[string]string{}, OrderingKey: item.text(3), IdempotencyKey: item.text(4),
-			Delay: time.Duration(item.number(5)) * time.Millisecond, Lane: item.text(9), DelayKey: item.text(11),
-		}
-		if _, ok := item[10]; ok {
-			priority := int(item.number(10))
-			published.Priority = &priority
-		}
-		for _, header := range item.all(2) {
-			header := parse(header)
-			published.Headers[header.text(1)] = header.text(2)
-		}
-		b.published = append(b.published, published)
-		id := item.bytes(8)
-		if len(id) == 0 {
-			id = messageID(uint64(len(b.published)))
-		}
-		replaced := b.remove(queue, published.DelayKey, "")
-		if published.Delay > 0 || item.number(6) > uint64(time.Now().UnixMilli()) {
-			b.delayed = append(b.delayed, delayed{published, string(id)})
-		}
-		ack = bytes(ack, 1, flag(present(bytes(nil, 1, id), 2, uint64(len(b.published)-1)), 7, replaced))
+		ack = bytes(ack, 1, c.broker.store(m.text(1), parse(item)))
 	}
 	c.send(opPublishAck, request, number(ack, 2, durable))
 }
@@ -240,9 +234,13 @@ func (c *connection) onSettle(op byte, request uint32, m fields) {
 	if m.number(7) != 0 {
 		handled.Settlement = Snoozed
 	}
+	if _, ok := m[9]; ok {
+		result := append([]byte{}, m.bytes(9)...)
+		handled.result = &result
+	}
 	settled := uint64(0)
 	for _, lease := range m.all(1) {
-		if c.broker.settle(lease, handled) {
+		if c.broker.settle(leaseOf(lease), handled) {
 			settled++
 		}
 	}
@@ -281,8 +279,8 @@ func (c *connection) onCallResponse(m fields) {
 		return
 	}
 	delete(b.calls, id)
-	if refusal := m.all(4); len(refusal) > 0 {
-		waiting.caller.send(opError, waiting.request, refusal[0])
+	if refused := m.all(4); len(refused) > 0 {
+		waiting.caller.send(opError, waiting.request, refused[0])
 		return
 	}
 	reply := bytes(nil, 2, m.bytes(2))

@@ -81,3 +81,8 @@ func flag(message []byte, field protowire.Number, is bool) []byte {
 func bytes(message []byte, field protowire.Number, content []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(message, field, protowire.BytesType), content)
 }
+
+// text appends a field that is text.
+func text(message []byte, field protowire.Number, content string) []byte {
+	return bytes(message, field, []byte(content))
+}
