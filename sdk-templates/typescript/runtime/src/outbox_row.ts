@@ -7,7 +7,7 @@ import { formatId, parseId } from "./message_id.js";
 import { type PublishOptions, wireHeaders } from "./publish.js";
 
 /** The options of a publish. `delayMs`, `maxDelayMs` and `ttlMs` count from the relay's publish. */
-export type OutboxOptions = Omit<PublishOptions, "signal">;
+export type OutboxOptions = Omit<PublishOptions, "signal" | "parts" | "part">;
 
 const KEY_BYTES_MAX = 1024;
 const HEADERS_MAX = 64;

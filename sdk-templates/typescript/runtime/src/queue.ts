@@ -44,8 +44,8 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly #decodeResult: Decode<Result>;
 
   /** @internal Use `makeQueue`. */
-  constructor(client: Client, schema: D, contract: ContractInfo, decodeResult: Decode<Result> = raw as Decode<never>) {
-    this.#decodeResult = decodeResult;
+  constructor(client: Client, schema: D, contract: ContractInfo, decodeResult: Decode<unknown> = raw) {
+    this.#decodeResult = decodeResult as Decode<Result>;
     this.contract = contract;
     this.#client = client;
     this.#schema = schema;

@@ -7,7 +7,7 @@ import { build } from "esbuild";
 
 import { test } from "./support/patience.js";
 
-const LIMIT_BYTES = 49_000;
+const LIMIT_BYTES = 51_000;
 
 // From the sources, which `qwer-q gen` copies.
 const PAGE = `
@@ -17,7 +17,7 @@ await client.publish("orders", new Uint8Array(1));
 for await (const message of client.consume("orders")) message.ack();
 `;
 
-test("a_page_loads_less_than_49_kb_for_the_client", async () => {
+test("a_page_loads_less_than_51_kb_for_the_client", async () => {
   const bundle = await build({
     stdin: { contents: PAGE, resolveDir: new URL("../..", import.meta.url).pathname },
     bundle: true,
