@@ -16,6 +16,8 @@ mod infer;
 mod real_schemas;
 // Parallel registrations and unusual input.
 mod registration;
+// The result type of a contract, and the results in acks.
+mod results;
 // What the option `rules` does with the value rules of a contract.
 mod rules_option;
 // Contracts that are large, deep or tangled.

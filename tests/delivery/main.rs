@@ -23,6 +23,8 @@ mod explain;
 mod fetch;
 // The filters of groups.
 mod filters;
+// FIND: a message by its id, a field or its ordering key, in every state.
+mod find;
 // Lanes, priorities, limits and pauses: which message comes when, and what `explain` says.
 mod flow;
 // Frames that break the protocol: what the answer is, and that nobody else notices.
@@ -31,6 +33,8 @@ mod frames;
 mod front_ends;
 // How a message gets its lane and priority, and when a lane is full.
 mod lane_options;
+// The status of one message, its progress, and waiting for its end.
+mod message_status;
 // Queues that come with their first message.
 mod new_queues;
 // Readers without a group.

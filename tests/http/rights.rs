@@ -81,6 +81,7 @@ fn needed(allowed: &[&str]) -> String {
     match single[..] {
         _ if allowed.len() == TOKENS.len() => "any token".to_owned(),
         _ if allowed.len() == TOKENS.len() - 1 && !has("other") => "any right".to_owned(),
+        ["publish", "call", "look"] => "`publish`, `call` or `look`".to_owned(),
         [one] => format!("`{one}`"),
         [] if has("manage") => "`manage`".to_owned(),
         [] if has("both") => "`consume` and `look`".to_owned(),
@@ -132,6 +133,12 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         }
         Opcode::DeadLetters | Opcode::DeadLettersByError | Opcode::DeadLettersPurge => raw.send(opcode, id, &letters),
         Opcode::MessagesPurge => raw.send(opcode, id, &wire::MessagesPurge { queue, ..wire::MessagesPurge::default() }),
+        Opcode::Find => raw.send(opcode, id, &wire::Find { queue, value: "4711".to_owned(), max: 0 }),
+        Opcode::MessageStatus => raw.send(opcode, id, &wire::MessageStatus { queue, id: vec![7; 16].into(), group, waits: false }),
+        Opcode::Progress => raw.send(opcode, id, &wire::Progress { confirm: true, ..wire::Progress::default() }),
+        Opcode::RecordList => raw.send(opcode, id, &wire::RecordList { queue, ..wire::RecordList::default() }),
+        Opcode::RecordGet => raw.send(opcode, id, &wire::RecordName { queue, record: 0 }),
+        Opcode::RecordsPurge => raw.send(opcode, id, &named),
         Opcode::Redrive => raw.send(opcode, id, &wire::Redrive { letters: Some(letters), ..wire::Redrive::default() }),
         Opcode::ScheduleCreate | Opcode::ScheduleUpdate => {
             raw.send(opcode, id, &wire::ScheduleSet { queue, ..wire::ScheduleSet::default() })
@@ -250,6 +257,7 @@ fn table(requests: &[(String, Vec<&'static str>)], routes: &[(String, Vec<&'stat
         "any token",
         "any right",
         "`publish`",
+        "`publish`, `call` or `look`",
         "`consume`",
         "`consume` and `look`",
         "`call`",
@@ -437,4 +445,37 @@ fn a_page_offers_what_its_visitor_may_do() {
     for path in ["/queues/orders/publish", "/queues/orders/options", "/connections"] {
         assert_eq!(request(&broker, &reader, "GET", path, &Value::Null).status, 403, "{path}");
     }
+}
+
+#[test]
+fn the_right_to_publish_shows_state_and_progress_but_neither_results_nor_errors() {
+    use crate::support::find::{billed, order, register, status, status_with, waiting, with_result};
+    use crate::support::regions::fetch;
+    let broker = start();
+    let mut admin = connected(&broker, ADMIN);
+    admin.create("q", crate::support::records::keeping());
+    register(&mut admin, "q");
+    let [good, bad] = [1, 2].map(|number| crate::support::find::publish(&mut admin, "q", order(number)));
+    let leases = fetch(&mut admin, "q", "g");
+    let progress = wire::Progress { lease_id: leases[0].lease_id.clone(), confirm: true, percent: 40, text: "taxes".to_owned() };
+    let _: wire::Settled = admin.ask(Opcode::Progress, &progress, Opcode::Settled);
+    let [mut publisher, mut caller, mut looker] =
+        ["publish", "call", "look"].map(|right| connected(&broker, &token(&broker, right, &[(right, "q")])));
+    let seen = status(&mut publisher, "q", &good);
+    assert_eq!((&*seen.state, seen.percent, &*seen.progress_text), ("in-flight", Some(40), "taxes"));
+    assert_eq!(status_with(&mut publisher, waiting("q", &good)).expect_err("the result is not for it").name, "forbidden");
+
+    admin.settle(Opcode::Ack, &leases[0], with_result(billed("inv-1")));
+    admin.settle(Opcode::Reject, &leases[1], wire::Settle { reason: "card 1234".to_owned(), ..wire::Settle::default() });
+    for (raw, sees) in [(&mut publisher, false), (&mut caller, true), (&mut looker, true)] {
+        let (good, bad) = (status(raw, "q", &good), status(raw, "q", &bad));
+        assert_eq!((&*good.outcome, good.withheld, good.result), ("acknowledged", !sees, sees.then(|| billed("inv-1"))));
+        assert_eq!((&*bad.state, bad.error.is_empty(), bad.reason.is_empty()), ("dead-letter", !sees, !sees));
+    }
+
+    // Without a result type a publisher may wait, and learns only that its message has failed.
+    let _: wire::Done = admin.ask(Opcode::SchemaDelete, &wire::QueueName { name: "q".to_owned() }, Opcode::Done);
+    let failed = status_with(&mut publisher, waiting("q", &bad)).expect_err("it is a dead letter");
+    assert!(failed.name == "message-failed" && !format!("{failed:?}").contains("card"), "{failed:?}");
+    assert_eq!(status_with(&mut publisher, waiting("q", &good)).expect_err("it has a result").name, "forbidden");
 }

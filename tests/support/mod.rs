@@ -15,6 +15,7 @@ pub(crate) mod conversation;
 pub(crate) mod corpus;
 pub(crate) mod disk;
 pub(crate) mod examples;
+pub(crate) mod find;
 pub(crate) mod go;
 pub(crate) mod groups;
 pub(crate) mod http;

@@ -687,7 +687,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_request_that_may_wait_closes_the_connection_without_a_request_id() {
         let fetch = wire::Fetch { wait_ms: 1, ..wire::Fetch::default() }.encode_to_vec();
-        let others = [Opcode::Call, Opcode::ClusterChange, Opcode::Explain, Opcode::LaneList, Opcode::CancelDelayed, Opcode::Backup];
+        let others = [
+            Opcode::Call,
+            Opcode::ClusterChange,
+            Opcode::Explain,
+            Opcode::LaneList,
+            Opcode::CancelDelayed,
+            Opcode::Backup,
+            Opcode::Find,
+            Opcode::MessageStatus,
+        ];
         for (opcode, payload) in others.map(|opcode| (opcode, Vec::new())).into_iter().chain([(Opcode::Fetch, fetch)]) {
             let (shared, inbox) = shared();
             let (mut client, mut buffer) = greeted(&shared).await;
