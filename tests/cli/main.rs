@@ -38,6 +38,10 @@ mod operator;
 mod outages;
 // A purge of one lane, or by a filter.
 mod purges;
+// The relay of the outbox, with PostgreSQL and PgBouncer.
+mod outbox;
+// The commands of the outbox without a database.
+mod outbox_usage;
 // Who reads what `consume` prints.
 mod readers;
 // `find`, and the records of finished messages.

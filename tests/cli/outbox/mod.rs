@@ -1,0 +1,155 @@
+//! `qwer-q outbox` with a real PostgreSQL. Rows are inserted by SQL here; the generated outboxes are tested in `tests/clients/outbox`.
+
+// `sql`, `status` and `retry`, and what is said about a database that cannot be used.
+mod commands;
+// TLS, PgBouncer, failovers, silent sockets, and a cluster.
+mod connections;
+// Many writers with kills, large backlogs, and the benchmark.
+mod load;
+// Each committed row arrives once and in order: late commits, crashes, several relays.
+mod once;
+// What a row can say, and which rows are refused or wait.
+mod rows;
+
+use std::process::Output;
+
+use qwerq::{Client, Peeked};
+use serde_json::Value;
+use tokio::runtime::Runtime;
+use tokio_postgres::NoTls;
+
+use crate::support::broker::Broker;
+use crate::support::child::Finish;
+use crate::support::cli::{done, stderr, stdout};
+use crate::support::link::Link;
+use crate::support::postgres::Postgres;
+use crate::support::relay::{Relay, outbox_command};
+
+/// A database and a broker.
+struct Scene {
+    postgres: Postgres,
+    broker: Broker,
+    /// Leads to the broker, also after a restart.
+    link: Link,
+    runtime: Runtime,
+}
+
+impl Scene {
+    fn new() -> Option<Scene> {
+        Scene::with(&[])
+    }
+
+    /// With flags of the broker.
+    fn with(flags: &[&str]) -> Option<Scene> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let scene = Scene { postgres: Postgres::start()?, broker: Broker::start(flags), link: Link::new(), runtime };
+        scene.link.lead_to(scene.broker.address);
+        Some(scene)
+    }
+
+    fn relay(&self) -> Relay {
+        self.relay_at(&self.postgres.url())
+    }
+
+    /// A relay with the shortest lease, so that no test waits long for a dead one.
+    fn relay_at(&self, url: &str) -> Relay {
+        Relay::start(url, &self.link.address.to_string(), &["--lease", "1s"])
+    }
+
+    /// Kills the broker, and starts it again.
+    fn crash_broker(&mut self) {
+        self.link.cut();
+        self.broker.kill();
+        self.broker.restart();
+        self.link.lead_to(self.broker.address);
+        self.link.mend();
+    }
+
+    /// Runs a command of the broker, whose words have no spaces.
+    fn tell(&self, command: &str) -> String {
+        done(&self.broker, &command.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Runs `qwer-q outbox`.
+    fn run(&self, args: &[&str]) -> Output {
+        outbox_command(&self.postgres.url(), args).finish()
+    }
+
+    fn status(&self) -> Value {
+        let output = self.run(&["status", "--json"]);
+        serde_json::from_str(&stdout(&output)).unwrap_or_else(|_| panic!("{}", stderr(&output)))
+    }
+
+    /// Commits a row for each payload.
+    fn insert(&self, queue: &str, payloads: &[&str]) {
+        self.postgres.sql(&insert(queue, payloads));
+    }
+
+    /// Waits until the outbox has so many rows.
+    #[track_caller]
+    fn until_left(&self, relay: &Relay, rows: u64) {
+        relay.until(&format!("the outbox has {rows} rows"), || self.postgres.count("qwerq_outbox") == rows);
+    }
+
+    /// The payloads in a queue, as text.
+    fn texts(&self, queue: &str) -> Vec<String> {
+        self.messages(queue).iter().map(|message| String::from_utf8_lossy(&message.payload).into_owned()).collect()
+    }
+
+    fn messages(&self, queue: &str) -> Vec<Peeked> {
+        self.runtime.block_on(messages(&self.broker.broker(), queue))
+    }
+
+    /// A connection that can keep a transaction open.
+    fn session(&self) -> Session<'_> {
+        Session { runtime: &self.runtime, client: self.runtime.block_on(connect(&self.postgres.url())).expect("the database runs") }
+    }
+}
+
+struct Session<'a> {
+    runtime: &'a Runtime,
+    client: tokio_postgres::Client,
+}
+
+impl Session<'_> {
+    #[track_caller]
+    fn run(&self, statements: &str) {
+        self.runtime.block_on(self.client.batch_execute(statements)).expect("the statements are right");
+    }
+}
+
+async fn connect(url: &str) -> Result<tokio_postgres::Client, tokio_postgres::Error> {
+    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
+    tokio::spawn(connection);
+    Ok(client)
+}
+
+/// All messages of a queue, in their order.
+async fn messages(brokers: &str, queue: &str) -> Vec<Peeked> {
+    let client = Client::connect(brokers).await.expect("the broker runs");
+    let mut messages: Vec<Peeked> = Vec::new();
+    loop {
+        let page = client.peek(queue, messages.last().map_or(0, |last| last.seq + 1), 1_000).await.expect("the queue exists");
+        if page.is_empty() {
+            return messages;
+        }
+        messages.extend(page);
+    }
+}
+
+/// The statement that inserts a row for each payload.
+fn insert(queue: &str, payloads: &[&str]) -> String {
+    let rows: Vec<String> = payloads.iter().map(|payload| format!("('{queue}', '{payload}')")).collect();
+    format!("insert into qwerq_outbox (queue, payload) values {};", rows.join(", "))
+}
+
+/// The statement that inserts the numbers from 1 to `count`.
+fn insert_numbers(queue: &str, count: u64) -> String {
+    format!("insert into qwerq_outbox (queue, body) select '{queue}', to_json(n) from generate_series(1, {count}) n;")
+}
+
+#[track_caller]
+fn assert_numbers(texts: &[String], count: u64) {
+    let wrong = texts.iter().zip(1_u64..).find(|(text, number)| **text != number.to_string());
+    assert_eq!((wrong, texts.len() as u64), (None, count));
+}

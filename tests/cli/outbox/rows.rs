@@ -1,0 +1,156 @@
+//! What a row can say, and what becomes of one that the broker does not take.
+
+use std::time::{Duration, SystemTime};
+
+use qwerq::{Client, MessageId};
+
+use super::{Scene, assert_numbers, insert_numbers};
+use crate::support::cli::{contains_all, done, stdout};
+
+impl Scene {
+    /// Gives a queue a contract with these fields, and returns its fingerprint in hexadecimal.
+    fn register(&self, queue: &str, fields: &str) -> String {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let file = folder.path().join("order.proto");
+        std::fs::write(&file, format!("syntax = \"proto3\"; message Order {{ {fields} }}")).expect("a file");
+        done(&self.broker, &["contract", "register", queue, "-p", file.to_str().expect("UTF-8"), "-m", "Order"]);
+        let schema = async { Client::connect(self.broker.broker()).await?.schema(queue, None).await };
+        hex::encode(self.runtime.block_on(schema).expect("it is registered").version.fingerprint)
+    }
+
+    /// The error codes of the refused rows.
+    fn refused(&self) -> String {
+        self.postgres.sql("select string_agg(error_code, ' ' order by id) from qwerq_outbox_refused")
+    }
+}
+
+#[test]
+fn a_row_has_the_options_of_a_publish() {
+    let Some(scene) = Scene::new() else { return };
+    scene.postgres.sql(
+        r#"insert into qwerq_outbox (queue, message_id, payload, options) values ('a', '07070707070707070707070707070707', 'all',
+            '{"headers": {"to": "Zoë"}, "ordering_key": "k", "lane": "eu", "priority": 9}');
+        insert into qwerq_outbox (queue, payload, options) values
+            ('a', 'once', '{"idempotency_key": "i"}'), ('a', 'repeat', '{"idempotency_key": "i"}'),
+            ('a', 'unique', '{"unique_key": "u"}'), ('a', 'repeat', '{"unique_key": "u"}'), ('a', '', 'null'),
+            ('a', 'replaced', '{"delay_key": "d", "delay_ms": 3600000, "max_delay_ms": 7200000}'),
+            ('a', 'debounced', '{"delay_key": "d", "delay_ms": 86400000, "ttl_ms": 60000}'),
+            ('a', 'text', '{"deliver_at": "2100-01-01T00:00:00Z"}'), ('a', 'number', '{"deliver_at_ms": 4102444900000}')"#,
+    );
+    scene.until_left(&scene.relay(), 0);
+    assert_eq!(scene.refused(), "");
+    assert_eq!(scene.texts("a"), ["all", "once", "unique", ""]);
+    let all = &scene.messages("a")[0];
+    assert_eq!((all.id, all.headers.get("to"), all.ordering_key.as_deref()), (MessageId([7; 16]), Some("Zoë"), Some("k")));
+    assert_eq!((all.lane.as_deref(), all.priority), (Some("eu"), 9));
+
+    let delayed = async { Client::connect(scene.broker.broker()).await?.peek_delayed("a", None, 10).await };
+    let delayed = scene.runtime.block_on(delayed).expect("the queue exists").messages;
+    assert_eq!(delayed.iter().map(|stored| &stored.message.payload).collect::<Vec<_>>(), ["debounced", "text", "number"]);
+    let seconds = |from: SystemTime, to: Option<SystemTime>| to.and_then(|to| to.duration_since(from).ok()).as_ref().map(Duration::as_secs);
+    let (debounced, due) = (&delayed[0], delayed[0].due_at.expect("it is delayed"));
+    assert!(seconds(debounced.message.published_at, Some(due)).is_some_and(|seconds| (3_600..=7_200).contains(&seconds)), "{debounced:?}");
+    assert_eq!(seconds(due, debounced.expires_at), Some(60));
+    let times = [&delayed[1], &delayed[2]].map(|stored| seconds(SystemTime::UNIX_EPOCH, stored.due_at).map(|at| (at + 5) / 10));
+    assert_eq!(times, [Some(410_244_480), Some(410_244_490)]);
+}
+
+#[test]
+fn a_trigger_publishes_json_by_the_contract_that_is_active_then() {
+    let Some(scene) = Scene::new() else { return };
+    let relay = scene.relay();
+    scene.postgres.sql(
+        "create table orders (id text, cents int);
+        create function announce() returns trigger language plpgsql as $$
+            begin insert into qwerq_outbox (queue, body) values ('orders', json_strip_nulls(to_json(new))); return new; end $$;
+        create trigger announce after insert on orders for each row execute function announce();
+        insert into orders values ('a')",
+    );
+    scene.until_left(&relay, 0);
+    for (fields, order) in [("string id = 1;", "'b'"), ("string id = 1; int32 cents = 2;", "'c', 7")] {
+        scene.register("orders", fields);
+        scene.postgres.sql(&format!("insert into orders values ({order})"));
+        scene.until_left(&relay, 0);
+    }
+    assert_eq!(scene.texts("orders"), [r#"{"id":"a"}"#, "\n\x01b", "\n\x01c\x10\x07"]);
+}
+
+#[test]
+fn a_row_that_is_refused_for_good_moves_aside_and_holds_up_no_other() {
+    let Some(scene) = Scene::new() else { return };
+    scene.tell("queue create a --max-message-bytes 1000 --max-bytes 500");
+    let retired = scene.register("a", "string id = 1;");
+    let active = scene.register("a", "string id = 1; int32 cents = 2;");
+    scene.tell("contract retire a --version 1");
+    let cases = [
+        (r"'a', '\x0801', null, null, null".to_owned(), "schema-violation"),
+        (r#"'a', null, '{"idd": "x"}', null, null"#.to_owned(), "schema-violation"),
+        (r#"'a', null, to_json('{"id": "x"}'::text), null, null"#.to_owned(), "schema-violation"),
+        ("'a', null, json_build_object('id', repeat('x', 2000)), null, null".to_owned(), "message-too-large"),
+        ("'a', null, json_build_object('id', repeat('x', 600)), null, null".to_owned(), "queue-full"),
+        ("'a', repeat('x', 17000000)::bytea, null, null, null".to_owned(), "message-too-large"),
+        ("'a', repeat('x', 34000000)::bytea, null, null, null".to_owned(), "message-too-large"),
+        (format!(r"'a', '', null, '\x{retired}', null"), "version-retired"),
+        (r"'a', '', null, '\x01', null".to_owned(), "invalid-argument"),
+        (r#"'a', '', null, null, '{"order\u0000ing": "€"}'"#.to_owned(), "invalid-argument"),
+        (r#"'a', '', null, null, '{"priority": 10}'"#.to_owned(), "invalid-argument"),
+        (r#"'a', '', null, null, '{"delay_ms": 1, "deliver_at_ms": 1}'"#.to_owned(), "invalid-argument"),
+        (r#"'a', '', null, null, '{"headers": {"qwerq-x": "y"}}'"#.to_owned(), "invalid-header"),
+        ("'a.dlq', '', null, null, null".to_owned(), "reserved-queue"),
+        ("'', '', null, null, null".to_owned(), "invalid-name"),
+        (r"E'a''; \\ \n\x1b[2J', '', null, null, null".to_owned(), "invalid-name"),
+    ];
+    let good = |number: usize| format!(r"('a', '\x10{number:02x}', null, '\x{active}', null)");
+    let rows: Vec<String> = cases.iter().zip(1..).map(|((row, _), number)| format!("({row}), {}", good(number))).collect();
+    scene.postgres.sql(&format!("insert into qwerq_outbox (queue, payload, body, contract, options) values {}", rows.join(", ")));
+    let relay = scene.relay();
+    scene.until_left(&relay, 0);
+    assert_eq!(scene.refused(), cases.each_ref().map(|(_, code)| *code).join(" "));
+    let numbers: Vec<usize> = scene.messages("a").iter().map(|message| message.payload[1].into()).collect();
+    assert_eq!(numbers, (1..=cases.len()).collect::<Vec<_>>());
+    contains_all(&scene.postgres.sql("select error from qwerq_outbox_refused"), &["idd", "twice", "`ordering_key`", "priority is 10"]);
+    relay.until("it counts them", || relay.metric("refused_rows_total") == cases.len() as f64);
+    let shown = relay.log() + &stdout(&scene.run(&["status"]));
+    assert!(shown.contains("moved to qwerq_outbox_refused") && !shown.contains(['\x1b', '\0']), "{shown}");
+}
+
+#[test]
+fn a_queue_that_keeps_invalid_messages_gets_them_as_dead_letters() {
+    let Some(scene) = Scene::new() else { return };
+    scene.tell("queue create a --on-invalid dlq");
+    scene.register("a", "string id = 1;");
+    scene.insert("a", &[r"\x0a0131", r"\x0801", r"\x0a0132"]);
+    scene.until_left(&scene.relay(), 0);
+    assert_eq!(scene.texts("a"), ["\n\x011", "\n\x012"]);
+    assert_eq!((scene.texts("a.dlq"), scene.refused()), (vec!["\x08\x01".to_owned()], String::new()));
+}
+
+#[test]
+fn a_queue_that_takes_no_messages_holds_up_only_its_own_rows_and_none_overtakes() {
+    let Some(scene) = Scene::new() else { return };
+    for create in ["bytes --max-bytes 10", "count --max-messages 3", "lane --lane-max-messages 1", "strict --schema-mode strict"] {
+        scene.tell(&format!("queue create {create}"));
+    }
+    // The last one would fit.
+    scene.insert("bytes", &["first", "too large", "small"]);
+    scene.postgres.sql(&["count", "lane", "other"].map(|queue| insert_numbers(queue, 1_200)).concat());
+    scene.insert("strict", &[""]);
+    let relay = scene.relay();
+    scene.until_left(&relay, 2 + 1_197 + 1_199 + 1);
+    assert_eq!(scene.texts("bytes"), ["first"]);
+    assert_numbers(&scene.texts("other"), 1_200);
+    relay.until("it counts the queues", || relay.metric("held_queues") == 4.0);
+    relay.until("the status says why", || scene.status()["queues"][3]["held_by"].is_string());
+    contains_all(&stdout(&scene.run(&["status"])), &["queue-full", "contract-required"]);
+
+    for update in ["bytes --max-bytes 100", "count --max-messages 2000", "lane --lane-max-messages 2000"] {
+        scene.tell(&format!("queue update {update}"));
+    }
+    scene.register("strict", "string id = 1;");
+    scene.until_left(&relay, 0);
+    assert_eq!(scene.texts("bytes"), ["first", "too large", "small"]);
+    assert_numbers(&scene.texts("count"), 1_200);
+    assert_numbers(&scene.texts("lane"), 1_200);
+    assert_eq!(scene.refused(), "");
+    relay.until("no queue is held", || relay.metric("held_queues") == 0.0);
+}
