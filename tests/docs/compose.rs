@@ -11,6 +11,8 @@ use serde_json::Value;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::http::ask;
+use crate::support::postgres::Postgres;
+use crate::support::relay::Relay;
 use crate::support::tool;
 
 fn root() -> &'static Path {
@@ -177,4 +179,30 @@ fn the_monitoring_finds_its_files_and_the_broker() {
     assert!(mounted.contains(home), "{home} is not mounted");
     let folder = value("docs/monitoring/grafana/dashboards.yml", "path:");
     assert!(home.starts_with(&format!("{folder}/")), "Grafana looks for dashboards in {folder}");
+}
+
+#[test]
+fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_check() {
+    let Some(project) = project(&["examples/outbox/compose.yaml"]) else { return };
+    let services = &project["services"];
+    let (postgres, broker, relay) = (&services["postgres"], &services["qwer-q"], &services["relay"]);
+    let files = [postgres, broker].map(|service| values(service, "volumes", "source")).concat();
+    let files: Vec<String> = files.iter().filter(|source| source.starts_with('/')).map(|file| text(file)).collect();
+    assert!(files.iter().any(|file| file == qwerq_outbox::TABLES));
+    assert!(values(broker, "volumes", "target").contains(&broker["command"][2].as_str().expect("it applies a file")));
+    assert_eq!((&relay["image"], &relay["environment"]["QWERQ_BROKER"]), (&broker["image"], &Value::from("qwer-q:9876")));
+    let login = ["POSTGRES_USER", "POSTGRES_PASSWORD", "POSTGRES_USER"].map(|name| postgres["environment"][name].as_str().expect("text"));
+    assert_eq!(relay["environment"]["QWERQ_DATABASE_URL"], format!("postgres://{}:{}@postgres/{}", login[0], login[1], login[2]));
+
+    let command = relay["command"].as_array().expect("a command").iter().filter_map(Value::as_str);
+    let help = String::from_utf8(Command::new(binary()).args(command).arg("--help").finish().stdout).expect("help is text");
+    for variable in relay["environment"].as_object().expect("it has variables").keys() {
+        assert!(help.contains(&format!("{variable}]")), "the relay knows no {variable}");
+    }
+    let Some(database) = Postgres::start() else { return };
+    let running = Broker::start(&[]);
+    let running = Relay::start(&database.url(), &running.broker(), &[]);
+    let mut health = Command::new(binary());
+    health.arg("health").env("QWERQ_BIND", "0.0.0.0").env("QWERQ_METRICS_PORT", running.http.port().to_string());
+    running.until("the image's health check passes", || health.finish().status.success());
 }

@@ -8,6 +8,8 @@ mod compose;
 mod consistency;
 // The services of `examples/`, and their generated code.
 mod examples;
+// The shop with an outbox.
+mod outbox;
 // README, quickstart and the examples that are made of commands.
 mod pages;
 // Runs the pods of the chart without Kubernetes.

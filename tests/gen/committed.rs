@@ -56,6 +56,7 @@ fn the_code_and_locks_of_the_examples_are_current() {
     for example in ["orders-go", "orders-python"] {
         check_lock(&broker_with_contract(), example);
     }
+    check_lock(&Broker::start(&["--apply", folder("outbox").join("qwerq.toml").to_str().expect("a path in UTF-8")]), "outbox");
     let broker = broker_with_contract();
     register_reports(&broker);
     check_lock(&broker, "orders-typescript");

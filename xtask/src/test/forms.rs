@@ -32,6 +32,8 @@ pub(super) enum Slow {
     WebServer,
     /// It runs an SDK of Amazon, which only the full form installs.
     Sdk,
+    /// It starts PostgreSQL, which only the full form installs.
+    Database,
     /// It tries a way to deploy the broker, or a release, with tools that only the full form installs.
     Shipping,
 }
@@ -42,6 +44,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         Slow::Load,
         &[
             "cli::bench::",
+            "cli::outbox::load::",
             "cluster::disks::a_follower_names_the_room",
             "cluster::soak::",
             "cluster::upgrade::",
@@ -68,6 +71,7 @@ const SLOW: &[(Slow, &[&str])] = &[
     ),
     (Slow::Packages, &["clients::go_module::", "clients::rust_crate::", "clients::typescript::the_packed_runtime_"]),
     (Slow::WebServer, &["clients::python_web::"]),
+    (Slow::Database, &["cli::outbox::", "docs::outbox::"]),
     (Slow::Sdk, &["sqs::sdks::"]),
     (Slow::Shipping, &["docs::chart::", "docs::several_clusters::", "docs::systemd::", "xtask::release::publish::tests::a_release_"]),
     (
