@@ -94,15 +94,16 @@ impl Rounds {
         let head = rows::look(database, after, held).await?;
         round.slowest_look = round.slowest_look.max(now.elapsed());
         let Some(head) = head else { return Ok(self.end(&round)) };
-        round.has_more |= self.turn(database, broker, &head, until).await?;
+        let turn = self.turn(database, broker, &head, until).await;
+        round.has_more |= turn.as_ref().is_ok_and(|has_more| *has_more);
         round.oldest_ms = round.oldest_ms.max(head.age_ms);
+        // The round goes on after a failure. So a queue whose statements always fail, such as for a locked row, starves no other.
         self.round = Some(Round { after: Some(head.queue), ..round });
-        Ok(Duration::ZERO)
+        turn.map(|_| Duration::ZERO)
     }
 
     /// This relay does not work for now.
-    pub(super) fn rest(&mut self) {
-        self.round = None;
+    pub(super) fn rest(&self) {
         self.figures.held_queues.store(0, Relaxed);
         self.figures.oldest_ms.store(0, Relaxed);
     }

@@ -115,6 +115,21 @@ fn a_row_that_is_refused_for_good_moves_aside_and_holds_up_no_other() {
 }
 
 #[test]
+fn a_row_that_somebody_has_locked_stops_no_other_queue() {
+    let Some(scene) = Scene::new() else { return };
+    scene.insert("a", &["1", "2"]);
+    scene.insert("b", &["1"]);
+    let locker = scene.session();
+    locker.run("begin; select from qwerq_outbox where queue = 'a' and payload = '1' for update");
+    let relay = scene.relay();
+    scene.until_left(&relay, 2);
+    assert_numbers(&scene.texts("b"), 1);
+    locker.run("commit");
+    scene.until_left(&relay, 0);
+    assert_numbers(&scene.texts("a"), 2);
+}
+
+#[test]
 fn a_queue_that_keeps_invalid_messages_gets_them_as_dead_letters() {
     let Some(scene) = Scene::new() else { return };
     scene.tell("queue create a --on-invalid dlq");
