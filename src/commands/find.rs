@@ -7,7 +7,7 @@ use clap::Args;
 use qwerq::{Client, ErrorCode, QueueInfo};
 use qwerq_broker::quantity::counted;
 use qwerq_json::{Event, Findings, TrackedMessage};
-use qwerq_proto::{FIND_VALUE_BYTES_MAX, excerpt, name, size, wire};
+use qwerq_proto::{FIND_VALUE_BYTES_MAX, excerpt, size, wire};
 
 use super::message::view::cut;
 use crate::broker::setup::pipelined;
@@ -85,10 +85,13 @@ async fn find(args: FindArgs) -> Result<(), Failure> {
 }
 
 async fn queues(client: &Client, only: Option<&str>) -> Result<Vec<QueueInfo>, Failure> {
-    match only.map(|queue| queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue)) {
-        Some(queue) => Ok(vec![client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?]),
-        None => Ok(client.list_queues().await?.into_iter().filter(|queue| Findings::searches(&queue.name)).collect()),
+    if let Some(queue) = only {
+        return Ok(vec![client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?]);
     }
+    let mut queues = client.list_queues().await?;
+    let names: BTreeSet<String> = queues.iter().map(|queue| queue.name.clone()).collect();
+    queues.retain(|queue| Findings::searches(&queue.name, |source| names.contains(source)));
+    Ok(queues)
 }
 
 async fn search(client: &Client, queues: &[QueueInfo], args: &FindArgs) -> Result<Findings, Failure> {
@@ -117,7 +120,10 @@ fn not_found(value: &str, queues: &[QueueInfo], notes: Vec<String>) -> Failure {
         _ => counted(queues.len() as u64, "queue", "queues"),
     };
     let failure = Failure::failed(format!("message-not-found: nothing in {place} has the id, field or ordering key `{}`", excerpt(value)));
-    notes.into_iter().fold(failure, Failure::context).next_step("`qwer-q queue update QUEUE --find-by FIELD` finds new messages by a field")
+    notes
+        .into_iter()
+        .fold(failure, Failure::context)
+        .next_step("`qwer-q peek QUEUE --where EXPRESSION` searches other fields, also with --finished")
 }
 
 /// A row for each publish, each failed attempt and each state, in the order of their times.

@@ -89,6 +89,24 @@ fn find_tells_what_happened_to_an_order_in_all_queues_oldest_first() {
 }
 
 #[test]
+fn a_dead_letter_is_found_once_also_when_its_queue_is_deleted() {
+    let broker = Broker::start(&[]);
+    for line in [
+        "queue create mails",
+        "group create mails -g sender",
+        "publish mails hello --key 4711",
+        "message reject mails --seq 0 --reason bounced",
+    ] {
+        run(&broker, line);
+    }
+    contains_all(&run(&broker, "find 4711"), &["dead letter in mails.dlq", "bounced"]);
+    assert_eq!(each(&json(&broker, "find 4711"), "/queue"), json!(["mails"]));
+    run(&broker, "queue delete mails --yes");
+    assert_eq!(each(&json(&broker, "find 4711"), "/queue"), json!(["mails.dlq"]));
+    assert_eq!(ask(broker.http, "GET", "/api/v1/find?value=4711", &[], b"").ok()["messages"][0]["queue"], "mails.dlq");
+}
+
+#[test]
 fn not_found_says_how_far_back_the_records_reach_or_how_to_switch_them_on() {
     contains_all(&fails(&Broker::start(&[]), 1, &words("find 4711")), &["message-not-found", "no queue"]);
     let (broker, mut worker) = shop();

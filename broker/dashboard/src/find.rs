@@ -89,9 +89,11 @@ pub(super) async fn find(mut visit: Visit, Asked(sought): Asked<Sought>) -> Resu
     // Text that was pasted often ends with a space.
     let value = sought.q.trim();
     let is_value = (1..=FIND_VALUE_BYTES_MAX).contains(&value.len());
-    let searched = queues.iter().filter(|queue| is_value && *queue.name >= *sought.queue && Findings::searches(&queue.name));
+    let listed: BTreeSet<&str> = queues.iter().map(|queue| &*queue.name).collect();
+    let is_searched = |queue: &str| is_value && *queue >= *sought.queue && Findings::searches(queue, |source| listed.contains(source));
+    let searched: Vec<_> = queues.iter().filter(|queue| is_searched(&queue.name)).collect();
     let (mut findings, mut looked_at, mut next) = (Findings::default(), 0, String::new());
-    for (visited, queue) in searched.enumerate() {
+    for (visited, queue) in searched.into_iter().enumerate() {
         if visited == QUEUES_MAX || findings.count() >= HITS_MAX {
             next = format!("/search?q={}&queue={}", encoded(&sought.q), queue.name);
             break;

@@ -19,10 +19,9 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Whether FIND takes this queue. The dead letters in `QUEUE.dlq` are found through `QUEUE`.
-    #[must_use]
-    pub fn searches(queue: &str) -> bool {
-        !name::is_dlq(queue)
+    /// Whether a search of all queues asks this one. It finds the dead letters in `QUEUE.dlq` through `QUEUE`, if that `is_listed`.
+    pub fn searches(queue: &str, is_listed: impl FnOnce(&str) -> bool) -> bool {
+        !queue.strip_suffix(name::DLQ_SUFFIX).is_some_and(is_listed)
     }
 
     /// How to switch on the records of a queue.
@@ -38,7 +37,7 @@ impl Findings {
             self.notes.extend(found.notes);
         } else if found.records.is_some() {
             self.reaches.push(found.notes);
-        } else if !is_stream {
+        } else if !is_stream && !name::is_dlq(&queue.name) {
             self.without_records.push(queue.name.clone());
         }
         if found.more {

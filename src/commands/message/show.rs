@@ -140,7 +140,9 @@ async fn reach(client: &Client, name: &NameArgs) -> Result<String, Failure> {
     let queue = &name.target.queue;
     let info = explained(client.queue_info(queue).await, client, &name.target).await?;
     Ok(match info.records {
-        None if !Findings::searches(queue) || info.options.as_ref().is_some_and(|options| options.mode() == "stream") => String::new(),
+        None if qwerq_proto::name::is_dlq(queue) || info.options.as_ref().is_some_and(|options| options.mode() == "stream") => {
+            String::new()
+        }
         None => Findings::advice(queue),
         Some(records) if name.id.is_none() && records.count > RECORDS_READ => {
             format!("--seq looks among the newest {RECORDS_READ} records, and --id among all")

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use qwerq_json::{Findings, MessageStatus, TrackedMessage, non_empty};
-use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, name, op, wire};
+use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -69,16 +69,20 @@ pub(crate) async fn find_messages(
         let text = format!("value has {} bytes; it has 1 to {FIND_VALUE_BYTES_MAX}", query.value.len());
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
-    let (queues, mut next) = if let Some(queue) = &query.queue {
-        let name = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue).to_owned();
+    let after = query.after.unwrap_or_default();
+    let (queues, mut next) = if let Some(name) = query.queue {
         (vec![session.ask(op::QueueInfo, &wire::QueueName { name }).await?], None)
     } else {
-        let list = wire::QueueList { after: query.after.unwrap_or_default(), limit: QUEUES_MAX, ..wire::QueueList::default() };
+        let list = wire::QueueList { after: after.clone(), limit: QUEUES_MAX, ..wire::QueueList::default() };
         let listed = session.ask(op::QueueList, &list).await?;
         (listed.queues, non_empty(listed.next))
     };
     let (mut findings, mut bytes) = (Findings::default(), 0);
-    for (at, queue) in queues.iter().enumerate().filter(|(_, queue)| Findings::searches(&queue.name)) {
+    for (at, queue) in queues.iter().enumerate() {
+        // A queue sorts before its dead letter queue, so an earlier page may have had it.
+        if !Findings::searches(&queue.name, |source| *source <= *after || queues.iter().any(|listed| listed.name == source)) {
+            continue;
+        }
         if findings.count() >= FOUND_MAX || bytes >= FOUND_BYTES_MAX {
             next = Some(queues[at - 1].name.clone());
             break;
