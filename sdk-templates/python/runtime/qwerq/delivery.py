@@ -227,7 +227,8 @@ class Message(StoredMessage[T]):
                 if not answer.cancelled() and answer.exception() is not None:
                     warn(f"{what}: {answer.exception()}", queue=queue)
 
-            lease.grant.leases.ack_result(lease, self._ack).add_done_callback(tell)
+            # Only the answer tells that the broker has refused a result.
+            lease.grant.leases.settle_answered(lease, self._ack).add_done_callback(tell)
         elif self.is_stale:
             self._settle(ACK)  # it says why the lease has ended
         else:

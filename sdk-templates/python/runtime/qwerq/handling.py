@@ -25,7 +25,7 @@ from .failure import CANCELLED, limited
 from .hooks import Hooks
 from .lease import MAX_LEASE_OVER, SETTLED, Say
 from .report import warn
-from .results import ResultWriter, returning
+from .results import Around
 from .stack import stack_of_task
 from .subscription import Opened, Subscription
 from .threads import Threads
@@ -69,16 +69,16 @@ class Handling:
         concurrency: int,
         batching: Batching | None = None,
         timeout: float | None = None,
-        results: ResultWriter | None = None,
+        around: Around | None = None,
     ) -> None:
-        """For `Queue.handle`."""
+        """For `Queue.handle`. `around` takes care of what the handler returns."""
         self._connection = connection
         self._subscription = subscription
         self._loop = asyncio.get_running_loop()
         self._name = f"qwerq {subscription.queue}"
         self._threads = Threads(self._name, min(concurrency, THREADS_MAX), self._abandon_thread, are_daemons=timeout is not None)
         call = awaited(handler, self._threads)
-        self._call: Callable[[Any], Awaitable[Any]] = call if results is None else returning(call, results)
+        self._call: Callable[[Any], Awaitable[Any]] = call if around is None else around(call)
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
         self._batching = batching
         self._timeout = inf if timeout is None else timeout

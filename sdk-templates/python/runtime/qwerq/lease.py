@@ -278,6 +278,8 @@ class Leases:
             self.stop_awaiting(lease)
         if lease.state != HELD:
             return False
+        if lease.throttle is not None:
+            lease.throttle.flush()
         lease.state = SETTLED
         del self._held[lease.id]
         note = self._open.get(say)
@@ -292,15 +294,15 @@ class Leases:
     @watched
     async def settle_confirmed(self, lease: Lease, say: Say) -> None:
         """Settles, and returns when that is durable. Raises `stale-lease` when the lease has ended."""
+        await self.settle_answered(lease, say)
+
+    def settle_answered(self, lease: Lease, say: Say) -> Future[None]:
+        """As `settle_confirmed`, but it settles at once, and nobody needs to await the answer."""
         self.stop_awaiting(lease)
         if lease.state != HELD:
             raise stale_lease()
-        self._remove(lease, SETTLED)
-        await self.say_confirmed(say, lease.id)
-
-    def ack_result(self, lease: Lease, say: Say) -> Future[None]:
-        """Acknowledges a lease that is held. Only the answer tells that the broker has refused the result."""
-        self.stop_awaiting(lease)
+        if lease.throttle is not None:
+            lease.throttle.flush()
         self._remove(lease, SETTLED)
         return self.say_confirmed(say, lease.id)
 

@@ -59,11 +59,12 @@ class Throttle:
     def _look(self) -> None:
         left = self._due_at - monotonic()
         if left <= 0:
-            self._flush()
+            self.flush()
         elif self._timer is None:
-            self._timer = self._loop.call_later(left, self._flush)
+            self._timer = self._loop.call_later(left, self.flush)
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
+        """Passes on the report that waits, if one does. Only in the event loop."""
         if self._timer is not None:
             self._timer.cancel()
         # Before `_last` is read, so that a report that comes in between asks for another look.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, cast
 from uuid import UUID
 
@@ -23,7 +24,7 @@ from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, with_places
 from .request import Request
-from .results import ResultWriter
+from .results import Around, ResultWriter, ignoring, returning
 from .status import Status, finished, status_of
 from .subscription import ConsumeOptions, StartAt, Subscription, wire_start_at
 from .unawaited import watched
@@ -271,10 +272,15 @@ class Queue(Generic[T]):
         if limit == 0:
             raise invalid("the timeout of a handler cannot be 0; None sets no limit")
         concurrency = options.get("concurrency") or 1
+        around: Around | None = None
+        if results is not None:
+            around = partial(returning, writer=results)
+        elif (kind := _result_type(self.contract)) is not None:
+            around = partial(ignoring, queue=self.name, kind=kind)
         # An older broker would take the ack and drop the result.
         needs = "" if results is None else "results"
         subscription = self._subscribe(options, adaptive=batching is None and options.get("prefetch") is None, needs_0_1_1=needs)
-        return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit, results)
+        return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit, around)
 
     @watched
     async def fetch(

@@ -8,11 +8,16 @@ from typing import Any, NamedTuple
 from .delivery import Message
 from .errors import QwerqError, invalid
 from .failure import Reject, Retry, Snooze
+from .report import warn
 
-__all__ = ["ResultWriter", "returning"]
+__all__ = ["Around", "ResultWriter", "ignoring", "returning"]
 
 RESULT_BYTES_MAX = 64 << 10
 """The largest result that a broker keeps."""
+
+
+Around = Callable[[Callable[[Any], Awaitable[Any]]], Callable[[Any], Awaitable[Any]]]
+"""Makes a handler of another one."""
 
 
 class ResultWriter(NamedTuple):
@@ -39,5 +44,15 @@ def returning(call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWrit
             message._returned(result, writer.contract)
         except (QwerqError, TypeError) as error:
             raise Reject(f"the result cannot be sent: {error.message if isinstance(error, QwerqError) else error}") from None
+
+    return handle
+
+
+def ignoring(call: Callable[[Any], Awaitable[Any]], queue: str, kind: type[Any]) -> Callable[[Any], Awaitable[None]]:
+    """For a handler of the first kind on a queue with results of that class: the log says when it returns one."""
+
+    async def handle(argument: Any) -> None:
+        if isinstance(await call(argument), kind):
+            warn("a result is dropped, because only `process` sends what a handler returns; use that", queue=queue)
 
     return handle

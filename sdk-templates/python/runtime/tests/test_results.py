@@ -145,6 +145,17 @@ def test_the_log_tells_of_a_result_that_comes_after_the_ack(run: Run, caplog: py
     assert "its result is not confirmed: the message was settled before the handler returned" in caplog.text
 
 
+def test_the_log_tells_of_a_result_that_a_handler_of_the_first_kind_returns(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as stand_in:
+            handling = stand_in.client.queue(NOTES).handle(lambda message: message.body)
+            assert (await stand_in.deliver("q", Note("a"))).acked
+            await handling.stop()
+
+    run(main())
+    assert "a result is dropped" in caplog.text
+
+
 def test_a_worker_refuses_results_for_a_contract_without_them() -> None:
     contract: Any = qwerq.Contract("q", Note)
     with pytest.raises(TypeError, match="has no result"):
@@ -159,12 +170,13 @@ def test_the_stand_in_follows_a_published_message_through_a_handler(run: Run) ->
             async def tell(message: qwerq.Message[Note]) -> Note:
                 message.progress(40, "busy")
                 status = await queue.status(message.id)
+                message.progress(100)
                 return Note(f"{status.state} {status.progress}")
 
             handling = queue.process(tell, concurrency=2)
             published = await queue.publish_all([Note("a"), Note("b")])
             outcomes = await asyncio.gather(*(stand_in.deliver("q", sent) for sent in stand_in.published))
-            assert [outcome.progress for outcome in outcomes] == [[(40, "busy")]] * 2
+            assert [outcome.progress for outcome in outcomes] == [[(40, "busy"), (100, "")]] * 2
             for one in published:
                 result = await queue.wait(one.id, inf)
                 assert result is not None

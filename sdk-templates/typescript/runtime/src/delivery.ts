@@ -188,7 +188,7 @@ export class Delivery<T> extends StoredMessage<T> {
     if (this.held) {
       this.#returned = { opcode: Opcode.Ack, result, contract };
     } else {
-      this.#resultLost("the message was settled, or its lease had ended, before the handler returned");
+      this.resultLost("the message was settled, or its lease had ended, before the handler returned");
     }
   }
 
@@ -208,7 +208,7 @@ export class Delivery<T> extends StoredMessage<T> {
     } else {
       this.#returned = undefined;
       // Only the answer tells that the broker has refused a result.
-      this.#settleConfirmed(returned).catch((error: unknown) => this.#resultLost(reasonOf(error)));
+      this.#settleConfirmed(returned).catch((error: unknown) => this.resultLost(reasonOf(error)));
     }
   }
 
@@ -274,7 +274,8 @@ export class Delivery<T> extends StoredMessage<T> {
     return say;
   }
 
-  #resultLost(why: string): void {
+  /** @internal Logs that the message has no result, though its handler has returned one. */
+  resultLost(why: string): void {
     this.#lease?.leases.warn(this.#lease, why, "a result is not confirmed");
   }
 

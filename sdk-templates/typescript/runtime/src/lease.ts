@@ -11,7 +11,7 @@ import type { Handlers, Run } from "./handlers.js";
 import { type Log, seconds } from "./log.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
-import { throttled } from "./progress.js";
+import { type Throttle, throttled } from "./progress.js";
 import type { Loop } from "./shutdown.js";
 import { type Recall, SettleSchema } from "./wire_pb.js";
 
@@ -81,7 +81,7 @@ export interface Lease {
   /** Its delivery, until the garbage collector is asked to watch that. */
   unwatched: object | undefined;
   /** Takes the reports of its progress, from the first one on. */
-  report?: (percent: number, text: string) => void;
+  throttle?: Throttle;
 }
 
 /** How a lease came: by a subscription, or by a fetch, whose messages have an array in common. */
@@ -224,7 +224,7 @@ export class Leases {
     if (lacks(this.#features, PROGRESS)) {
       throw unsupported(PROGRESS);
     }
-    lease.report ??= throttled((progress) => {
+    lease.throttle ??= throttled((progress) => {
       if (lease.state === "held") {
         // PROGRESS has the fields of SETTLE: `percent` has the number of `delay_ms`, and `text` that of `reason`.
         this.#write({ opcode: Opcode.Progress, delayMs: BigInt(progress.percent), reason: progress.text }, lease.id, undefined);
@@ -232,7 +232,7 @@ export class Leases {
         this.#sayNow();
       }
     });
-    lease.report(percent, text);
+    lease.throttle.report(percent, text);
   }
 
   /** Leases are settled by their ids, past their deliveries: nothing is left to renew, to wait for or to give back. */
@@ -437,6 +437,7 @@ export class Leases {
     if (lease.state !== "held") {
       return false;
     }
+    lease.throttle?.finish();
     this.#checkRenewed(lease, performance.now());
     this.#remove(lease, "settled");
     return true;

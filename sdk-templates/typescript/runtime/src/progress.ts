@@ -16,8 +16,15 @@ export interface Progress {
   readonly text: string;
 }
 
-/** Gives what takes the reports about one message, and passes some of them on. */
-export function throttled(send: (progress: Progress) => void): (percent: number, text: string) => void {
+/** Takes the reports about one message. */
+export interface Throttle {
+  report(percent: number, text: string): void;
+  /** Passes on the report that waits, if one does. */
+  finish(): void;
+}
+
+/** Passes some reports on. */
+export function throttled(send: (progress: Progress) => void): Throttle {
   let dueAt = 0;
   let timer: ReturnType<typeof setTimeout> | undefined;
   let last: [percent: number, text: string];
@@ -28,14 +35,21 @@ export function throttled(send: (progress: Progress) => void): (percent: number,
     // A report is a hint, so an odd one, such as 0 of 0, fails no attempt.
     send({ percent: Math.floor(Math.min(Math.max(Number(last[0]), 0), 100)) || 0, text: limited(String(last[1]), TEXT_BYTES_MAX) });
   };
-  return (...report) => {
-    last = report;
-    // A handler that blocks the event loop also blocks the timer.
-    const leftMs = dueAt - performance.now();
-    if (leftMs > 0) {
-      timer ??= background(flush, leftMs);
-    } else {
-      flush();
-    }
+  return {
+    report(...report) {
+      last = report;
+      // A handler that blocks the event loop also blocks the timer.
+      const leftMs = dueAt - performance.now();
+      if (leftMs > 0) {
+        timer ??= background(flush, leftMs);
+      } else {
+        flush();
+      }
+    },
+    finish() {
+      if (timer !== undefined) {
+        flush();
+      }
+    },
   };
 }

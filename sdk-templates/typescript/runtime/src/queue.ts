@@ -1,6 +1,6 @@
 // A queue with a contract: publishes and consumes typed messages over the untyped client.
 
-import { fromBinary } from "@bufbuild/protobuf";
+import { fromBinary, isMessage } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 
 import type { Client, FetchOptions } from "./client.js";
@@ -187,7 +187,7 @@ export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Q
   /** @internal Use `makeResultQueue`. */
   constructor(client: Client, schema: D, result: R, contract: ContractInfo) {
     super(client, schema, contract, decoder(result));
-    this.results = { contract: fingerprintBytes(contract), encode: (value) => encodeResult(result, value) };
+    this.results = { contract: fingerprintBytes(contract), encode: (value) => encodeResult(result, value), fits: (value) => looksLike(result, value) };
   }
 
   /** As `consume(options).forEach(handler)`, and what the handler returns is the message's result. A worker has `process` too. */
@@ -207,6 +207,12 @@ function encodeResult<R extends DescMessage>(schema: R, value: MessageInitShape<
     throw invalid(`it is a ${type}; return a ${schema.typeName}`);
   }
   return encodeExactly(schema, value);
+}
+
+/** Whether it is such a message, or has some of its fields and nothing else. */
+function looksLike(schema: DescMessage, value: unknown): boolean {
+  const keys = typeof value === "object" && value !== null ? Object.keys(value) : [];
+  return isMessage(value, schema) || (keys.length > 0 && keys.every((key) => schema.members.some(({ localName }) => localName === key)));
 }
 
 /** What generated code makes a member of whose contract has a result. */

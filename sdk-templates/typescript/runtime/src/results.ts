@@ -20,6 +20,8 @@ export interface ResultWriter<R> {
   /** The fingerprint of the contract. */
   readonly contract: Uint8Array;
   encode(result: R): Uint8Array;
+  /** Whether a value looks like a result. */
+  fits?(value: unknown): boolean;
 }
 
 /** Where there is no contract, a result is bytes. */

@@ -114,7 +114,16 @@ export class Worker {
     handler: (message: Delivery<never>, context: HandlerContext) => Returned,
     options: HandleOptions = {},
   ): this {
-    const one: Handling = (messages, context) => handler(messages[0] as Delivery<never>, context);
+    const results = (queue as Partial<ResultQueue<DescMessage, DescMessage>>).results;
+    const plain: Handling = (messages, context) => handler(messages[0] as Delivery<never>, context);
+    const watching: Handling = async (messages, context) => {
+      const value = await plain(messages, context);
+      if (results?.fits?.(value) === true) {
+        messages[0]?.resultLost("`handle` ignores what its handler returns; use `process`");
+      }
+      return value;
+    };
+    const one = results === undefined ? plain : watching;
     return this.#consume(queue, options, undefined, (attempt) => (message, done) => attempt([message], one, done));
   }
 

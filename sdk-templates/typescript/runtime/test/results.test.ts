@@ -97,7 +97,7 @@ test("a_node_of_a_cluster_tells_the_duplicate_of_a_unique_key", async (t) => {
 
 test("few_reports_leave_and_the_last_one_is_among_them", async () => {
   const sent = new Mailbox<Progress>();
-  const report = throttled((progress) => sent.put(progress));
+  const { report } = throttled((progress) => sent.put(progress));
   const began = performance.now();
   report(Number.NaN, "");
   for (let step = 0; step < 10_000; step += 1) {
@@ -126,11 +126,12 @@ test("the_broker_for_tests_has_status_progress_and_results", async () => {
     message.progress(40, "counting");
     const { state, attempt, progress } = await queue.status(message.id);
     seen.push([state, attempt, progress]);
+    message.progress(100);
     return { value: message.body.value.length };
   }, { concurrency: 2 });
   assert.deepEqual(await Promise.all(sent.map(async ({ id }) => (await queue.wait(id, Infinity))?.value)), [3, 0]);
   assert.deepEqual(seen[0], ["in-flight", 1, { percent: 40, text: "counting" }]);
-  assert.deepEqual((await broker.handled("q", sent[0] ?? { id: "" })).progress, [{ percent: 40, text: "counting" }]);
+  assert.deepEqual((await broker.handled("q", sent[0] ?? { id: "" })).progress, [{ percent: 40, text: "counting" }, { percent: 100, text: "" }]);
   await assert.rejects(queue.wait(ID, Infinity), { code: "message-not-found" });
 });
 
@@ -152,6 +153,20 @@ test("a_result_that_cannot_be_sent_is_never_dropped_unsaid", async () => {
   }
   assert.equal(await queue.wait((await queue.publish({ value: "settled" })).id, Infinity), undefined);
   assert.match(lines.join("\n"), /a result is not confirmed .*: the message was settled/);
+});
+
+test("the_log_tells_of_a_result_that_a_handler_of_the_first_kind_returns", async () => {
+  const lines: string[] = [];
+  await using client = await connectClient("test", { dial: new TestBroker().dial, logger: { warn: (line) => lines.push(line) } });
+  const queue = makeResultQueue(client, StringValueSchema, StringValueSchema, CONTRACT);
+  const worker = new Worker({ client }).handle(queue, ({ body }) => ({ [body.value]: "" }));
+  const running = worker.run();
+  for (const [value, count] of [["rows", 0], ["value", 1]] as const) {
+    assert.equal(await queue.wait((await queue.publish({ value })).id, Infinity), undefined);
+    assert.equal(lines.filter((line) => line.includes("use `process`")).length, count);
+  }
+  await worker.stop();
+  await running;
 });
 
 test("the_broker_for_tests_has_unique_keys_and_parts", async () => {
