@@ -36,6 +36,8 @@ mod moving;
 mod operator;
 // Commands that go on for long, when their broker goes away.
 mod outages;
+// Sets of parts: their flags, their rights, and their way through a dump.
+mod parts;
 // A purge of one lane, or by a filter.
 mod purges;
 // The relay of the outbox, with PostgreSQL and PgBouncer.

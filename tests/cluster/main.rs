@@ -33,6 +33,8 @@ mod large_messages;
 mod members;
 // Nodes that do not reach each other.
 mod partitions;
+// Sets of parts and unique keys when another node leads.
+mod parts;
 // Records of finished messages through a failover and a snapshot.
 mod records;
 // A majority that is lost for good.

@@ -51,6 +51,8 @@ mod slow_links;
 mod snooze;
 // Streams: what they keep, and groups that seek.
 mod streams;
+// Latest times, unique keys, and messages that wait for parts.
+mod ties;
 // TLS on both ports, and certificates that change.
 mod tls;
 // Consumers that crash, hang, restart or are slow: what they cost, and whom.

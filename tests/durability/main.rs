@@ -28,6 +28,8 @@ mod groups;
 mod kill;
 // Large messages, which stay in the journal.
 mod large;
+// Sets of parts and latest times through kills, backups and repairs.
+mod parts;
 // Power cuts under the same load, on a file system of its own.
 mod power;
 // Records of finished messages in stored data, and format 9.

@@ -15,6 +15,7 @@ mod history;
 mod leases;
 mod message_options;
 mod messages;
+mod parts;
 mod queues;
 mod records;
 mod refusals;

@@ -1,0 +1,81 @@
+//! The flags for sets of parts, unique keys and latest times: what they print, which rights they need, and what a dump keeps of them.
+
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, done, fails, json_lines, stderr, with_stdin};
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+fn run(broker: &Broker, line: &str) -> String {
+    done(broker, &words(line))
+}
+
+/// Runs a command that must succeed with this input. Gives what it says aside.
+fn feed(broker: &Broker, line: &str, input: &str) -> String {
+    let output = with_stdin(broker, &words(line), input);
+    assert!(output.status.success(), "{line}: {}", stderr(&output));
+    stderr(&output)
+}
+
+#[test]
+fn lines_are_numbered_parts_and_show_says_how_many_have_ended() {
+    let broker = Broker::start(&[]);
+    let open = "publish reports may --delay 1d --delay-key 2026/05 --parts 4";
+    run(&broker, open);
+    contains_all(&run(&broker, open), &["was published before", "the set of parts is known"]);
+    feed(&broker, "publish pages --part-of reports/2026/05", "a\n\nb\n");
+    feed(&broker, "publish pages --part-of reports/2026/05 --part 2 --atomic", "c\nd\n");
+    run(&broker, "consume pages -n 2");
+    run(&broker, "consume pages -n 1 --reject broken");
+    contains_all(&run(&broker, "message show reports --delay-key 2026/05"), &["3 of 4 parts have ended, 1 of them failed"]);
+    contains_all(&run(&broker, "message list reports --state delayed"), &["PARTS ENDED", "3 of 4"]);
+    let listed = json_lines(&broker, &words("peek reports --delayed"));
+    assert_eq!(listed[0]["parts"], serde_json::json!({"count": 4, "acknowledged": 2, "failed": 1, "missing": 1}));
+
+    contains_all(&fails(&broker, 2, &words("publish pages e --part-of reports/2026/05")), &["--part N"]);
+    contains_all(&fails(&broker, 2, &words("publish pages e --part-of reports --part 0")), &["its queue and its delay key"]);
+    contains_all(&fails(&broker, 1, &words("publish pages e --part-of reports/june --part 0")), &["publish that message first"]);
+    run(&broker, "publish jobs a --unique-key 7");
+    contains_all(&run(&broker, "publish jobs b --unique-key 7"), &["(position 0, ", "the unique key is known"]);
+}
+
+#[test]
+fn a_part_needs_the_right_to_publish_to_both_queues() {
+    let broker = Broker::protected(&[]);
+    run(&broker, "publish reports may --delay 1d --delay-key may --parts 1");
+    run(&broker, "queue create pages");
+    let part = "publish pages a --part-of reports/may --part 0";
+    broker.limit(&["--publish", "pages"]);
+    contains_all(&stderr(&broker.run(&words(part))), &["forbidden", "`publish` for the queue `reports`"]);
+    broker.limit(&["--publish", "pages,reports"]);
+    run(&broker, part);
+}
+
+#[test]
+fn a_dump_keeps_open_sets_their_parts_and_latest_times() {
+    let (old, new, last) = (Broker::start(&[]), Broker::start(&[]), Broker::start(&[]));
+    run(&old, "publish jobs report --delay 1d --delay-key may --parts 4");
+    run(&old, "publish jobs save --delay 1h --delay-key doc --max-delay 2h");
+    feed(&old, "publish jobs --part-of jobs/may", "a\nb\nc\n");
+    run(&old, "publish pages d --part-of jobs/may --part 3");
+    run(&old, "consume jobs -n 1 --reject broken");
+    let (jobs, pages) = (run(&old, "queue dump jobs"), run(&old, "queue dump pages"));
+    assert_eq!(jobs.lines().count(), 2 + 4, "each message is there once: {jobs}");
+    contains_all(
+        &feed(&last, "queue load pages", &pages),
+        &["no message waits for the parts", "load the queue of the waiting message first"],
+    );
+    assert_eq!(feed(&new, "queue load jobs", &jobs) + &feed(&new, "queue load pages", &pages), "");
+
+    run(&new, "publish jobs save --delay 9d --delay-key doc");
+    let saved = &json_lines(&new, &words("peek jobs --delay-key doc"))[0];
+    assert_eq!(saved["due_at"], saved["latest_due_at"]);
+    run(&new, "consume jobs -n 2");
+    run(&new, "consume pages -n 1");
+    crate::support::patience::until("the report has come", || !run(&new, "peek jobs").is_empty());
+    let headers =
+        serde_json::json!({"qwerq-parts": "4", "qwerq-parts-acknowledged": "3", "qwerq-parts-failed": "1", "qwerq-parts-missing": "0"});
+    assert_eq!(feed(&last, "queue load renamed", &run(&new, "queue dump jobs")), "");
+    assert_eq!(json_lines(&last, &words("peek renamed"))[0]["headers"], headers);
+}

@@ -1,0 +1,21 @@
+//! Sets of parts and unique keys when another node leads.
+
+use crate::support::cli::contains_all;
+use crate::support::nodes::Nodes;
+
+#[test]
+fn the_next_leader_ends_a_set_and_lets_one_more_copy_of_a_unique_key_in() {
+    let mut nodes = Nodes::formed(3);
+    let run = |nodes: &Nodes, line: &str| nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>());
+    let old = nodes.leader();
+    run(&nodes, "publish reports may --delay 1d --delay-key may --parts 2");
+    run(&nodes, "publish pages a --part-of reports/may --part 0");
+    run(&nodes, "publish pages b --part-of reports/may --part 1");
+    run(&nodes, "consume pages -n 1 --reject broken");
+    run(&nodes, "publish jobs a --unique-key 7");
+    nodes.kill(old);
+    run(&nodes, "consume pages -n 1");
+    contains_all(&run(&nodes, "consume reports -n 1"), &["\"qwerq-parts-acknowledged\":\"1\"", "\"qwerq-parts-failed\":\"1\""]);
+    contains_all(&run(&nodes, "publish jobs b --unique-key 7"), &["published", "position 1"]);
+    contains_all(&run(&nodes, "publish jobs c --unique-key 7"), &["position 1", "the unique key is known"]);
+}

@@ -1,0 +1,61 @@
+//! Sets of parts and latest times survive a kill, a checkpoint, a backup and a repair. Unique keys do not, and then let one more copy in.
+
+use crate::damage::{places, spoil};
+use crate::support::broker::{Broker, binary};
+use crate::support::child::Finish;
+use crate::support::cli::{contains_all, done, json_lines, stderr};
+
+fn run(broker: &Broker, line: &str) -> String {
+    done(broker, &line.split(' ').collect::<Vec<_>>())
+}
+
+/// Runs a command that needs no broker.
+fn offline(args: &[&str]) {
+    let output = std::process::Command::new(binary()).args(args).finish();
+    assert!(output.status.success(), "{args:?}: {}", stderr(&output));
+}
+
+/// One part is acknowledged, one is a dead letter, and two wait. This ends them all.
+fn finish(broker: &Broker) {
+    contains_all(&run(broker, "message show reports --delay-key may"), &["2 of 4 parts have ended, 1 of them failed"]);
+    run(broker, "publish edits later --delay 9d --delay-key doc");
+    let edit = &json_lines(broker, &["peek", "edits", "--delayed"])[0];
+    assert_eq!(edit["due_at"], edit["latest_due_at"]);
+    run(broker, "consume pages -n 1");
+    run(broker, "dlq redrive pages --yes");
+    run(broker, "consume pages -n 2");
+    contains_all(&run(broker, "consume reports -n 1"), &["\"qwerq-parts\":\"4\"", "\"qwerq-parts-missing\":\"0\""]);
+}
+
+#[test]
+fn a_set_survives_a_kill_a_checkpoint_a_backup_and_a_repair() {
+    let mut broker = Broker::start(&[]);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| home.path().join(name).display().to_string();
+    run(&broker, "publish reports may --delay 1d --delay-key may --parts 4");
+    run(&broker, "publish edits first --delay 1h --delay-key doc --max-delay 2h");
+    run(&broker, "publish other a-payload-that-is-damaged-later --unique-key 7");
+    for index in 0..4 {
+        run(&broker, &format!("publish pages page --part-of reports/may --part {index}"));
+    }
+    run(&broker, "consume pages -n 1");
+    broker.kill();
+    broker.restart();
+    contains_all(&run(&broker, "publish other again --unique-key 7"), &["published", "position 1"]);
+    contains_all(&run(&broker, "publish other again --unique-key 7"), &["the unique key is known"]);
+    run(&broker, "consume pages -n 1 --reject broken");
+
+    // A backup forces a checkpoint.
+    assert!(broker.run(&["backup", "--to", &path("backup")]).status.success());
+    broker.kill();
+    broker.restart();
+    finish(&broker);
+
+    offline(&["restore", "--from", &path("backup"), "--data-dir", &path("restored")]);
+    let restored = home.path().join("restored");
+    for (file, at) in places(&restored.join("store"), b"a-payload-that-is-damaged-later") {
+        spoil(&file, at as u64, 0xff);
+    }
+    offline(&["doctor", "--repair", "--data-dir", &path("restored")]);
+    finish(&Broker::start_by(crate::run::runner(""), restored));
+}
