@@ -350,6 +350,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("qwerqtest/connection.go", include_str!("../go/runtime/qwerqtest/connection.go")),
     ("qwerqtest/fields.go", include_str!("../go/runtime/qwerqtest/fields.go")),
     ("qwerqtest/stored.go", include_str!("../go/runtime/qwerqtest/stored.go")),
+    ("qwerqtest/value_rules.go", include_str!("../go/runtime/qwerqtest/value_rules.go")),
     ("reads.go", include_str!("../go/runtime/reads.go")),
     ("recall.go", include_str!("../go/runtime/recall.go")),
     ("receive.go", include_str!("../go/runtime/receive.go")),

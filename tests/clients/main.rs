@@ -12,6 +12,8 @@ mod go;
 mod go_module;
 // Rust: structs that are held to a contract while they compile.
 mod macros;
+// Outboxes of all languages, with the drivers of PostgreSQL.
+mod outbox;
 // Python: the generated client, and its types under mypy.
 mod python;
 // Python: Django and FastAPI in their web servers.

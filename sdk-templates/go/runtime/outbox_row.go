@@ -46,7 +46,7 @@ func newOutboxRow(contract *Contract, payload []byte, options []PublishOption) (
 	}
 	o.idempotencyKey = keyText(o.idempotencyKey)
 	headers, wrongHeader := outboxHeaders(o.headers)
-	if err := cmp.Or(o.check(), wrongHeader, o.checkForOutbox(len(payload))); err != nil {
+	if err := cmp.Or(o.checkForOutbox(len(payload)), o.check(), wrongHeader); err != nil {
 		return outboxRow{}, MessageID{}, err
 	}
 	stored := outboxOptions{
@@ -70,6 +70,8 @@ func (o *publishOptions) checkForOutbox(payloadBytes int) error {
 	case payloadBytes > outboxMessageBytesMax:
 		const text = "the message has %d bytes, and no queue takes more than %d; publish a reference to the data"
 		return Fail(ErrMessageTooLarge, fmt.Sprintf(text, payloadBytes, outboxMessageBytesMax))
+	case o.parts != nil || o.partsGroup != "" || o.part != nil:
+		return Fail(ErrInvalidArgument, "an outbox takes no parts; publish this message directly")
 	case o.delay != nil && !o.deliverAt.IsZero():
 		return Fail(ErrInvalidArgument, "the message has Delay and DeliverAt; give one of them")
 	case o.maxDelay != nil && o.delayKey == "":
@@ -77,7 +79,9 @@ func (o *publishOptions) checkForOutbox(payloadBytes int) error {
 	case o.uniqueKey != "" && isDelayed:
 		return Fail(ErrInvalidArgument, "a message with a UniqueKey cannot be delayed; use a DelayKey instead")
 	}
-	key := func(what, text string) error { return cmp.Or(checkLength(what, text, keyBytesMax), checkNoNUL(what, text)) }
+	key := func(what, text string) error {
+		return cmp.Or(checkLength(what, text, keyBytesMax), checkNoNUL(what, text))
+	}
 	return cmp.Or(
 		key("ordering key", o.orderingKey), key("idempotency key", o.idempotencyKey), key("lane", o.lane), key("delay key", o.delayKey),
 		key("unique key", o.uniqueKey),

@@ -42,6 +42,7 @@ func TestWhatABrokerOrPostgreSQLWouldRefuseIsRefusedBeforeTheInsert(t *testing.T
 	}
 	var heard []any
 	for want, options := range map[string][]PublishOption{
+		"takes no parts":        {Parts(2)},
 		"priority is 10":        {Priority(10)},
 		"1026 bytes":            {OrderingKey(strings.Repeat("é", 513))},
 		"key has the character": {IdempotencyKey("a\x00")},

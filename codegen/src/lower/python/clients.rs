@@ -40,13 +40,13 @@ pub(super) fn views(
         // With `as`, type checkers let programs import it from the output.
         Runtime::Package => "import qwerq as qwerq",
     };
-    let written = |queue: &QueueView| OutboxQueue {
+    let written = |(member, queue): (&Member<'_>, &QueueView)| OutboxQueue {
         name: queue.name.clone(),
-        queue: queue.queue.clone(),
+        queue: member.contract.queue.clone(),
         message: String::new(),
         contract: queue.constant.clone(),
     };
-    let (outbox, outbox_name) = (crate::outbox::view(model, queues.iter().map(written)), outbox_name(files));
+    let (outbox, outbox_name) = (crate::outbox::view(model, model.members.iter().zip(&queues).map(written)), outbox_name(files));
     let sync = SyncFile {
         runtime_import,
         constants,

@@ -229,6 +229,7 @@ func (b *Broker) DeliverAll(queue string, messages ...Message) []Handled {
 			if err != nil {
 				b.t.Fatal(err)
 			}
+			b.checkBody(queue, payload)
 			payloads[i] = payload
 		}
 	}

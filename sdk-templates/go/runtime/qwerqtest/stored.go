@@ -151,6 +151,9 @@ func (b *Broker) original(p *Published) *stored {
 
 // store takes a PublishItem and gives its PublishResult. Under the lock.
 func (b *Broker) store(queue string, item fields) []byte {
+	if refused := brokenRules(queue, item.bytes(1)); refused != nil {
+		return refused
+	}
 	s := &stored{
 		Published: publishedOf(queue, item), id: item.bytes(8), seq: uint64(len(b.stored)), publishedAt: time.Now(), state: waiting, attempt: 1,
 		ended: map[int]bool{},

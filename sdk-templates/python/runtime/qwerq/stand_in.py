@@ -30,6 +30,7 @@ from .progress import Progress
 from .session import Agreed
 from .settlement import Outcome, outcome_of
 from .stand_in_messages import Kept, Messages, Sent
+from .value_rules import check_message, check_payload
 from .varint import write
 from .worker import client_in_test
 
@@ -117,6 +118,7 @@ class StandIn:
             kept.state, attempt = "in-flight", max(attempt, kept.attempt)
             headers, lane, priority, delay_key = kept.headers(), message.lane, message.priority, message.delay_key
             id, message = message.id, message.payload
+        check_message(message)
         payload = message if isinstance(message, bytes) else message.SerializeToString()
         lease = os.urandom(24)
         delivered = b"".join(
@@ -202,6 +204,7 @@ class StandIn:
                 ack.results.append(wire.PublishResult(error=self._refused[publish.queue]))
                 continue
             try:
+                check_payload(publish.queue, item.payload)
                 result, sent = self._messages.add(publish.queue, item)
             except RefusedError as error:
                 result, sent = wire.PublishResult(error=_refusal(error)), None

@@ -35,6 +35,7 @@ from .results import ResultWriter, returning
 from .settlement import Outcome, outcome_of
 from .shutdown import Running
 from .stand_in import Sent, StandIn, current_stand_in
+from .value_rules import check_message
 
 __all__ = ["Outcome", "Sent", "StandIn", "call", "handle", "handle_batch", "message", "process"]
 
@@ -60,6 +61,7 @@ def message(
         payload, decode = body, raw if kind is None else decoder(kind)
     else:
         kind = type(body)
+        check_message(body)
         payload, decode = cast(Any, body).SerializeToString(), decoder(kind)
     made: Message[T] = Message(Source(queue, decode, "message" if kind is None else type_name(kind)))
     made.payload = payload

@@ -14,7 +14,7 @@ from .errors import RefusedError
 if TYPE_CHECKING:
     from .contract import Contract
 
-__all__ = ["check_message", "check_value_rules", "refusal_of_payload"]
+__all__ = ["check_message", "check_payload", "check_value_rules"]
 
 # As many as the broker lists.
 _RULES_LISTED_MAX = 20
@@ -59,8 +59,8 @@ def _step(element: Any) -> str:
     return f"{element.field_name}{subscript}"
 
 
-def refusal_of_payload(queue: str, payload: bytes) -> RefusedError | None:
-    """For a test broker: why the queue refuses the payload, if it has rules and the payload fits none of its types."""
+def check_payload(queue: str, payload: bytes) -> None:
+    """For a test broker: raises `schema-violation` if the queue's rules are checked and the payload fits none of its types."""
     refused = None
     for kind in _KINDS.get(queue, ()):
         try:
@@ -70,5 +70,6 @@ def refusal_of_payload(queue: str, payload: bytes) -> RefusedError | None:
         except Exception as error:
             refused = RefusedError("schema-violation", f"the payload is not a {kind.DESCRIPTOR.full_name}: {error}")
         else:
-            return None
-    return refused
+            return
+    if refused is not None:
+        raise refused

@@ -39,6 +39,7 @@ def test_a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() -
     ("options", "expected"),
     [
         ({"timeout": 1}, "timeout"),
+        ({"parts": qwerq.Parts(2), "delay_key": "d", "delay": 1}, "does not take the option parts"),
         ({"priority": 10}, "priority is 10"),
         ({"ordering_key": "é" * 513}, "1026 bytes"),
         ({"ordering_key": 7}, "is a int"),

@@ -4,6 +4,7 @@ import type { Fields } from "./encode.js";
 import { RefusedError, invalid } from "./errors.js";
 import type { Added, Job, MemoryQueue } from "./memory_queue.js";
 import { formatId } from "./message_id.js";
+import { refusalOfPayload } from "./value_rules.js";
 import type { MessageStatus, MessageStatusResponseSchema, PublishItem } from "./wire_pb.js";
 
 const PARTS_MAX = 100_000;
@@ -13,7 +14,7 @@ const NOT_FOUND = 1033;
 const GROUP_REQUIRED = 1006;
 const FAILED = 1038;
 
-/** Stores an item under that id. Throws a RefusedError for options that no broker takes together. */
+/** Stores an item under that id. Throws a RefusedError for options that no broker takes together, and for a broken value rule that is checked. */
 export function publishItem(queueOf: (name: string) => MemoryQueue, name: string, item: PublishItem, id: Uint8Array): Added {
   const { idempotencyKey, delayMs = 0n, deliverAtMs = 0n, headers, orderingKey, lane, priority, delayKey, uniqueKey, parts, part, payload } = item;
   const now = BigInt(Date.now());
@@ -26,6 +27,10 @@ export function publishItem(queueOf: (name: string) => MemoryQueue, name: string
   }
   if (parts !== undefined && (delayKey === "" || (item.delayMs ?? item.deliverAtMs) === undefined || parts.count > PARTS_MAX)) {
     throw invalid(`a message waits for at most ${PARTS_MAX} parts, and needs a delay key and a deadline`);
+  }
+  const broken = refusalOfPayload(name, payload);
+  if (broken !== undefined) {
+    throw broken;
   }
   const content = { id, publishedAtMs: now, headers, orderingKey, lane, priority, delayKey, payload };
   const ended = part && bound(queueOf(part.queue || name), part, queueOf(name));

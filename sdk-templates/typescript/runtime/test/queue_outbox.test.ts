@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { build } from "esbuild";
+import { type Plugin, build } from "esbuild";
 
 import { type OutboxOptions, type OutboxTransaction, makeOutbox } from "../src/index.js";
 import { HeaderSchema } from "../src/wire_pb.js";
@@ -77,7 +77,11 @@ test("a_bundle_has_no_outbox_that_it_does_not_use", async () => {
     await connectClient("ws://localhost:9877");`;
   const stdin = { contents, resolveDir: new URL("../..", import.meta.url).pathname };
   // A copy of the runtime has no package.json that says `sideEffects`, so this must not rest on it.
-  const plugins = [{ name: "copy", setup: (it: import("esbuild").PluginBuild) => it.onResolve({ filter: /^\.\/(queue_outbox|outbox_row|transaction|value_rules)\.js$/ }, ({ path, resolveDir }) => ({ path: `${resolveDir}/${path.slice(2, -3)}.ts` })) }];
-  const { outputFiles } = await build({ stdin, plugins, bundle: true, minify: true, format: "esm", external: ["node:*"], write: false });
+  const filter = /^\.\/(queue_outbox|outbox_row|transaction|value_rules)\.js$/;
+  const copy: Plugin = {
+    name: "copy",
+    setup: (bundler) => bundler.onResolve({ filter }, ({ path, resolveDir }) => ({ path: `${resolveDir}/${path.slice(2, -3)}.ts` })),
+  };
+  const { outputFiles } = await build({ stdin, plugins: [copy], bundle: true, minify: true, format: "esm", external: ["node:*"], write: false });
   assert.doesNotMatch(outputFiles.map(({ text }) => text).join(), /qwerq_outbox|PostgreSQL|Prisma|breaks its value rules/);
 });

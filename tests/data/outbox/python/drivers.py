@@ -124,6 +124,7 @@ def blocking() -> None:
     url = sqlalchemy.make_url(URL)
     database = {"NAME": url.database, "USER": url.username, "PASSWORD": url.password, "HOST": url.host, "PORT": url.port}
     django.conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}})
+    django.setup()
     use("django", lambda: inside(django.db.transaction.atomic(), django.db.connection), django.db.connection, django.db.connection.cursor())
 
     session = orm.scoped_session(orm.sessionmaker(engine))
