@@ -6,7 +6,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict, TypeVar, cast, overload
 
 from . import opcode
 from .addresses import seeds_of
@@ -152,7 +152,8 @@ class Client:
     def queue(self, queue: Contract[M]) -> Queue[M]: ...
     def queue(self, queue: str | Contract[Any]) -> Queue[Any]:
         """The queue with that name, whose messages are bytes, or the one that a contract of generated code names."""
-        return ResultQueue(self, queue) if isinstance(queue, (str, ResultContract)) else Queue(self, queue)
+        has_results = issubclass(type(queue), (str, ResultContract))
+        return cast("Queue[Any]", ResultQueue(self, queue)) if has_results else Queue(self, queue)
 
     @overload
     def service(self, queue: str) -> Service[bytes, bytes]: ...

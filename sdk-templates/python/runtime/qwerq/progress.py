@@ -40,7 +40,8 @@ class Throttle:
         self._loop = loop
         self._thread = thread
         self._send = send
-        self._last = self._sent = Progress(0)
+        self._last = Progress(0)
+        self._sent: Progress = self._last
         self._due_at = 0.0
         # The event loop will look at `_last`.
         self._is_expected = False

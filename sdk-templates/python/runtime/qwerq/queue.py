@@ -378,4 +378,4 @@ def result_writer(contract: Contract[Any] | None) -> ResultWriter:
     kind = _result_type(contract)
     if kind is None:
         raise TypeError(f"the contract of queue {contract.queue} has no result; use `handler`, or give it one and run `qwer-q gen` again")
-    return ResultWriter(lambda result: encode_message(kind, result, "the contract's result is"), contract.fingerprint)
+    return ResultWriter(partial(encode_message, kind, expects="the contract's result is"), contract.fingerprint)

@@ -10,7 +10,7 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from functools import wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 from uuid import UUID
 
 from .admin import Admin
@@ -110,7 +110,8 @@ class SyncClient:
     def queue(self, queue: Contract[M]) -> SyncQueue[M]: ...
     def queue(self, queue: str | Contract[Any]) -> SyncQueue[Any]:
         """See `Client.queue`."""
-        return SyncResultQueue(self, queue) if isinstance(queue, (str, ResultContract)) else SyncQueue(self, queue)
+        has_results = issubclass(type(queue), (str, ResultContract))
+        return cast("SyncQueue[Any]", SyncResultQueue(self, queue)) if has_results else SyncQueue(self, queue)
 
     @overload
     def service(self, queue: str) -> SyncService[bytes, bytes]: ...
