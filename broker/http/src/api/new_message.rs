@@ -8,7 +8,7 @@ use qwerq_broker::timestamp;
 use qwerq_proto::{ErrorCode, wire};
 use qwerq_web::contracts::Typed;
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
@@ -68,7 +68,7 @@ pub(crate) struct NewMessage {
 }
 
 /// The parts that a message waits for.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewParts {
     /// How many there are.
@@ -79,7 +79,7 @@ pub(crate) struct NewParts {
 }
 
 /// The message that waits for a part.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewPart {
     /// Its queue. The default is that of the part.
