@@ -27,7 +27,7 @@ pub(crate) fn registration(bytes: &[u8]) -> bool {
         let stored = descriptor_set(contract.files().iter().map(|file| &file.content));
         let again = Contract::restore(&stored, &name, None).expect("what was accepted is accepted again");
         assert_eq!(again.fingerprint(), contract.fingerprint(), "{name}");
-        let called = Contract::restore(&stored, &name, Some(&name)).expect("a message can be its own reply");
+        let called = Contract::restore(&stored, &name, Some(name.as_str())).expect("a message can be its own reply");
         assert_eq!(called.reply_type(), Some(name.as_str()));
         for payload in PAYLOADS {
             for unknown in [Unknown::Accept, Unknown::Refuse] {
