@@ -428,7 +428,8 @@ pub struct Settle {
     /// NACK: the delay before the next delivery; 0 is allowed. Absent: the queue's `retry_backoff`.
     #[prost(uint64, optional, tag = "3")]
     pub delay_ms: ::core::option::Option<u64>,
-    /// NACK and REJECT: the reason. A dead letter has it in a header.
+    /// NACK and REJECT: the reason. A dead letter has it in a header. ACK with `result`: why the sender could not encode the result, which
+    /// then counts as wrong.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// EXTEND_VISIBILITY: how long the lease lasts from now. 0: as long as at first.

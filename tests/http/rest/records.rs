@@ -60,6 +60,7 @@ fn the_status_follows_a_message_from_its_progress_to_its_result() {
 #[test]
 fn a_wrong_result_makes_a_dead_letter_at_once_and_a_wrong_request_does_nothing() {
     let broker = shop();
+    send(&broker, "PATCH", QUEUE, &json!({"on_failure": "retry-forever"})).ok();
     let large = json!({"body": {"orderId": "x".repeat(70_000)}});
     for result in [json!({"body": {"oderId": "a"}}), json!({"payload_base64": "/w=="}), large] {
         let (status, lease) = held(&broker, "a");

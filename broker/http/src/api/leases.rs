@@ -232,7 +232,7 @@ pub(crate) struct RefusedLease {
 /// Acknowledge messages
 ///
 /// The group has settled them durably when the response arrives. When all leases are refused, the answer is the first one's problem.
-/// A result that breaks the contract, or is too large, rejects its message: a retry would do the work again.
+/// A result that breaks the contract, or is too large, makes a dead letter: a retry would do the work again.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/ack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = AckRequest,
@@ -249,12 +249,9 @@ pub(crate) async fn ack(State(state): State<HttpState>, leases: Leases<AckReques
         let typed = state.contracts.active(&mut session, Opcode::Ack, &queue).await?;
         match result.into_bytes(typed.as_ref()) {
             Ok(bytes) => (settle.result, settle.contract) = (Some(bytes), typed.map(|typed| typed.fingerprint()).unwrap_or_default()),
-            // The broker never sees this JSON, so the message is rejected here, as the broker does it for wrong bytes.
+            // The broker never sees this JSON. With a reason it treats the result as it does wrong bytes.
             Err(problem) if problem.code() == ErrorCode::SchemaViolation.name() => {
-                let problem = problem.after("the message is rejected, because its result breaks the contract");
-                settle.reason = problem.to_wire().message;
-                let Json(_) = Leases { session, queue, request: (lease_ids, settle) }.settle(op::Reject).await?;
-                return Err(problem);
+                (settle.result, settle.reason) = (Some(Bytes::new()), problem.to_wire().message);
             }
             Err(problem) => return Err(problem),
         }

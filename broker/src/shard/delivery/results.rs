@@ -8,7 +8,7 @@ use qwerq_contracts::Unknown;
 use qwerq_contracts::registry::Side;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::{LeaseId, Millis, Queue, Seq};
-use qwerq_proto::{ErrorCode, Opcode, RESULT_BYTES_MAX, wire};
+use qwerq_proto::{ErrorCode, Excerpt, Opcode, RESULT_BYTES_MAX, wire};
 
 use crate::metrics::{Sender, Sent};
 use crate::session::Requester;
@@ -34,7 +34,7 @@ impl Shard {
             self.leader.replies.extend(settle.confirm.then(|| reply::error(requester, &error)));
             return;
         };
-        let outcome = self.end_with_result(now, requester, lease_id, &settle.contract, result);
+        let outcome = self.end_with_result(now, requester, lease_id, settle, result);
         match &outcome {
             Ok(()) => self.parts.metrics.acked.add(1),
             Err(error) => self.parts.metrics.refused(error),
@@ -61,13 +61,17 @@ impl Shard {
         now: Millis,
         requester: Requester,
         lease_id: &Bytes,
-        contract: &[u8],
+        settle: &wire::Settle,
         result: &Bytes,
     ) -> Result<(), wire::Error> {
         let (id, (key, _)) = self.message_leased_to(requester, Opcode::Ack, lease_id)?;
         let queue = self.state.queue(key.queue).expect("a leased message's queue exists");
         // A dead letter cannot become one again, and its queue keeps no records.
-        let checked = if queue.is_dlq() { Ok(0) } else { self.check_result(requester, queue, contract, result) };
+        let checked = match settle.reason.as_str() {
+            _ if queue.is_dlq() => Ok(0),
+            "" => self.check_result(requester, queue, &settle.contract, result),
+            reason => Err(ErrorCode::SchemaViolation.with(Excerpt::<1_024>::from(reason).to_string())),
+        };
         let version = match checked {
             Ok(version) => version,
             Err(error) => {
