@@ -10,6 +10,7 @@ use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::entry::{Applied, Cancelled, Item};
 use crate::format::Format;
 use crate::ids::{MessageId, Millis, QueueId};
+use crate::options::QueueOptions;
 use crate::queue::Queue;
 
 impl State {
@@ -26,6 +27,21 @@ impl State {
         let forgotten = queue.dedup.forget_of(|remembered| remembered.seq.is_none() && ids.contains(&remembered.id));
         self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
         Applied::Nothing
+    }
+
+    /// Removes all delayed messages without visiting them, and returns how many. The caller removes all other messages of the queue.
+    pub(super) fn drop_all_delayed(&mut self, id: QueueId) -> u64 {
+        let queue = self.queues.get_mut(&id).expect("the caller has found it");
+        let (Some(first), count) = (queue.delayed.first(), queue.delayed.count()) else { return 0 };
+        self.dirty.delayed_through.insert(id, DelayedKey { due: Millis::MAX, number: u64::MAX });
+        self.dirty.removed.entry((id, Space::Delayed)).or_default().insert(0..queue.next_delayed);
+        // Their memory is freed like that of a deleted queue.
+        let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::default(), 0);
+        (gone.delayed, gone.stored_lanes) = (std::mem::take(&mut queue.delayed), std::mem::take(&mut queue.stored_lanes));
+        gone.next_delayed = count;
+        self.deleted_queues.push(gone);
+        self.reschedule_due(id, Some(first));
+        count
     }
 
     pub(super) fn cancelled(&mut self, id: QueueId, which: Cancelled) -> Applied {

@@ -67,6 +67,7 @@ pub(crate) fn apply_entry(
         Applied::Floored { queue, to, delayed_to, .. } => {
             locations.remove((*queue, Space::Live), 0..*to);
             locations.remove((*queue, Space::Delayed), 0..*delayed_to);
+            deleted_queues::free(state.take_deleted_queues());
         }
         Applied::Queue(queue) if state.queue(*queue).is_none() => {
             locations.drop_queue(*queue);
