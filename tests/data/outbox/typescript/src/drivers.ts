@@ -56,7 +56,9 @@ const byHand: Transact = async (work) => {
 
 await use("pg", byHand, pool, client);
 await use("postgres.js", (work) => sql.begin((tx) => work(tx)), sql);
-await use("drizzle-pg", (work) => overPg(pool).transaction((tx) => work(tx)), overPg(pool));
+// Drizzle lets a transaction run statements after its end.
+const ended = await overPg(pool).transaction(async (tx) => tx);
+await use("drizzle-pg", (work) => overPg(pool).transaction((tx) => work(tx)), overPg(pool), ended);
 await use("drizzle-postgres.js", (work) => overPostgres(sql).transaction((tx) => tx.transaction((inner) => work(inner))), overPostgres(sql));
 await use("function", (work) => byHand(() => work((statement, parameter) => client.query(statement, [parameter]))));
 
