@@ -117,6 +117,7 @@ fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
     fill(&disk, 0);
     until("the broker sees the full disk", || broker.metric("qwerq_storage_full") > 0.0);
     assert_eq!(settle(&mut raw, Opcode::Ack, &messages[1]), None);
+    assert!(status(&broker).contains("Records of finished messages take at least"), "{}", status(&broker));
     disk.empty();
     until("the broker sees the room", || broker.metric("qwerq_storage_full") < 0.5);
     assert_eq!(settle(&mut raw, Opcode::Ack, &messages[2]), None);

@@ -178,6 +178,8 @@ pub struct QueueStats {
     pub unevaluated_lately: u64,
     /// One of its groups has a filter.
     pub has_filters: bool,
+    /// Bytes of its records of finished messages. `bytes` does not count them.
+    pub record_bytes: u64,
     /// How many groups it has.
     pub group_count: u64,
     /// Messages that they have not settled, each group by itself.

@@ -84,6 +84,11 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     if stats.has_delayed_without_room {
         report.text("Delayed messages are due and wait for room. ");
     }
+    let record_bytes: u64 = stats.queues.iter().map(|queue| queue.record_bytes).sum();
+    if record_bytes > 0 {
+        report.text("Records of finished messages take at least ").figure(bytes(record_bytes));
+        report.text("; a purge with --finished erases them. ").detail("record_bytes", record_bytes);
+    }
     report.text("Make room, or consume or purge the largest queues.");
     Some(report.detail("free_bytes", free).remedy(remedy::plain("queue-list", "Show the queues")).finish())
 }

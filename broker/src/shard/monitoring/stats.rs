@@ -69,6 +69,7 @@ impl Shard {
             is_stream,
             depth: queue.stored_messages(),
             bytes: queue.stored_bytes(),
+            record_bytes: self.state.records(queue).map_or(0, Queue::stored_bytes),
             delayed: queue.delayed().count(),
             over_limit: queue.is_dlq() && queue.is_over_limits(),
             fill: fill(queue),
