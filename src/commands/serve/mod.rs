@@ -195,8 +195,8 @@ fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
 fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Config, Failure> {
     let (tls, cluster) = (tls(&settings)?, cluster(&settings)?);
     let defaults = qwerq_broker::queue_options::merged(&QueueOptions::default(), &settings.queue_defaults, false);
-    let mut fields = defaults.iter().flat_map(|defaults| [("--lane-by", &defaults.lane_by), ("--find-by", &defaults.find_by)]);
-    if let Some((flag, _)) = fields.find(|(_, path)| !path.is_empty()) {
+    let fields = defaults.as_ref().ok().map(|defaults| [("--lane-by", &defaults.lane_by), ("--find-by", &defaults.find_by)]);
+    if let Some((flag, _)) = fields.and_then(|fields| fields.into_iter().find(|(_, path)| !path.is_empty())) {
         return Err(Failure::usage(format!("{flag} names a field of one contract, so it is no default for all queues"))
             .next_step(format!("set it for each queue: `qwer-q queue update QUEUE {flag} FIELD`")));
     }
