@@ -206,3 +206,13 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
         assert_eq!(days_left, vec![14; count], "{dump}");
     }
 }
+
+#[test]
+fn a_delete_by_sqs_ends_a_part() {
+    let (broker, sqs) = start(&[]);
+    let queue = sqs.create("pages", json!({}));
+    done(&broker, &["publish", "reports", "may", "--delay", "1d", "--delay-key", "may", "--parts", "1"]);
+    done(&broker, &["publish", "pages", "page", "--part-of", "reports/may", "--part", "0"]);
+    queue.delete(&queue.one());
+    assert!(done(&broker, &["consume", "reports", "-n", "1"]).contains(r#""qwerq-parts-acknowledged":"1""#));
+}
