@@ -84,6 +84,19 @@ def test_a_result_that_breaks_the_contract_is_a_dead_letter_and_the_log_says_so(
     working.join()
 
 
+def test_a_result_that_is_too_large_is_a_dead_letter_whatever_on_failure_says() -> None:
+    async def main() -> None:
+        async with qwerq.connect(ADDRESS) as client:
+            await client.admin.create_queue("stubborn", keep_finished=60, on_failure="retry-forever")
+            queue = client.queue("stubborn")
+            handling = queue.process(lambda _: bytes(20 << 20))
+            with pytest.raises(qwerq.RefusedError, match="message-failed: .*return at most 65536"):
+                await queue.wait((await queue.publish(b"a")).id, PATIENCE)
+            await handling.stop()
+
+    asyncio.run(main())
+
+
 def test_a_wait_never_hangs_on_a_message_that_cannot_finish() -> None:
     async def main() -> None:
         async with queues.connect(ADDRESS) as q:

@@ -77,6 +77,17 @@ test("a_result_that_breaks_the_contract_is_a_dead_letter_and_the_log_says_so", a
   await working;
 });
 
+test("a_result_that_is_too_large_is_a_dead_letter_whatever_on_failure_says", async (t) => {
+  const { client } = await connected(t);
+  await client.admin.createQueue("stubborn", { keepFinishedMs: 60_000n, onFailure: "retry-forever" });
+  const stop = new AbortController();
+  const working = client.process("stubborn", () => new Uint8Array(20 << 20), { signal: stop.signal });
+  const { id } = await client.publish("stubborn", Uint8Array.of(1));
+  await assert.rejects(client.wait("stubborn", id, PATIENCE_MS), { code: "message-failed", message: /return at most 65536/ });
+  stop.abort();
+  await working;
+});
+
 test("a_wait_never_hangs_on_a_message_that_cannot_finish", async (t) => {
   const q = await connected(t);
   assert.equal((await q.reports.status(NOBODY)).state, "unknown");

@@ -218,6 +218,11 @@ class Message(StoredMessage[T]):
             raise invalid("a reader without a group has no acks")
         self._ack = Say(opcode.ACK, result=result, contract=contract)
 
+    def _refuse_result(self, reason: str) -> None:
+        """An ack with an empty result and a reason makes a dead letter. A reject would follow `on_failure`, which may do the work again."""
+        if self._lease is not None and self._lease.state == HELD:
+            self._lease.grant.leases.settle_answered(self._lease, Say(opcode.ACK, limited(reason), result=b""))
+
     def _ack_result(self) -> None:
         """In the event loop, after `_returned`."""
         lease, queue, what = self._lease, self.queue, f"message {self.id}, attempt {self.attempt}: its result is not confirmed"

@@ -29,7 +29,7 @@ class ResultWriter(NamedTuple):
 
 
 def returning(call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWriter) -> Callable[[Message[Any]], Awaitable[None]]:
-    """Makes a handler of the first kind. A result that cannot be sent rejects its message, because a retry would do the work again."""
+    """Makes a handler of the first kind. A result that cannot be sent makes a dead letter at once, because a retry would do the work again."""
 
     async def handle(message: Message[Any]) -> None:
         value = await call(message)
@@ -43,7 +43,10 @@ def returning(call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWrit
                 raise invalid(f"it has {len(result)} bytes; return at most {RESULT_BYTES_MAX}")
             message._returned(result, writer.contract)
         except (QwerqError, TypeError) as error:
-            raise Reject(f"the result cannot be sent: {error.message if isinstance(error, QwerqError) else error}") from None
+            reason = f"the result cannot be sent: {error.message if isinstance(error, QwerqError) else error}"
+            message._refuse_result(reason)
+            # For hooks and the log.
+            raise Reject(reason) from None
 
     return handle
 

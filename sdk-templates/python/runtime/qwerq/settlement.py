@@ -70,5 +70,8 @@ _SETTLEMENTS = {opcode.ACK: "acked", opcode.NACK: "retried", opcode.REJECT: "rej
 
 def outcome_of(say: Say, published: Sequence[Sent] = (), progress: Sequence[Progress] = ()) -> Outcome:
     """What the client has said."""
+    if say.opcode == opcode.ACK and say.reason:
+        # Its result could not be sent.
+        say = Say(opcode.REJECT, say.reason)
     delay = None if say.delay_ms is None else say.delay_ms / 1000
     return Outcome("snoozed" if say.snooze else _SETTLEMENTS[say.opcode], say.reason, delay, say.stack, published, say.result, progress)

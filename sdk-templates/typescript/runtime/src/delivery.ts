@@ -192,6 +192,11 @@ export class Delivery<T> extends StoredMessage<T> {
     }
   }
 
+  /** @internal An ack with an empty result and a reason makes a dead letter. A reject would follow `on_failure`, which may do the work again. */
+  refuseResult(reason: string): void {
+    this.#settle({ opcode: Opcode.Ack, result: new Uint8Array(0), reason: reasonOf(reason) });
+  }
+
   /**
    * Says how far the work is, from 0 to 100, for whoever asks for the message's `status`. Call it as often as you like: four reports a second
    * leave, and the last one follows. Throws `unsupported` if the broker is older than 0.1.1.

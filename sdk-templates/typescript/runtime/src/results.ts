@@ -36,7 +36,7 @@ export const RAW_RESULTS: ResultWriter<Uint8Array> = {
   },
 };
 
-/** Makes a handler of the first kind. A result that cannot be sent rejects its message, because a retry would do the work again. */
+/** Makes a handler of the first kind. A result that cannot be sent makes a dead letter at once, because a retry would do the work again. */
 export function returning<T, C, R>(
   handler: (message: Delivery<T>, context: C) => Processed<R>,
   { contract, encode }: ResultWriter<R>,
@@ -54,7 +54,10 @@ export function returning<T, C, R>(
       }
       message.returned(result, contract);
     } catch (error) {
-      throw new RejectError(`the result cannot be sent: ${reasonOf(error)}`);
+      const reason = `the result cannot be sent: ${reasonOf(error)}`;
+      message.refuseResult(reason);
+      // For hooks and the log.
+      throw new RejectError(reason);
     }
   };
 }

@@ -384,7 +384,7 @@ function end({ queue, job, consumer }: Held, opcode: number, failure: FailedAtte
   }
   switch (opcode) {
     case Opcode.Ack:
-      return queue.acknowledge(job, result);
+      return failure.reason === "" ? queue.acknowledge(job, result) : queue.reject(job, failure.reason);
     case Opcode.Nack:
       return snooze ? queue.snooze(job, failure.delayMs ?? 0) : queue.fail(job, failure);
     case Opcode.Reject:

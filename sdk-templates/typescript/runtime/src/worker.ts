@@ -127,7 +127,7 @@ export class Worker {
     return this.#consume(queue, options, undefined, (attempt) => (message, done) => attempt([message], one, done));
   }
 
-  /** As `handle`, and what the handler returns is the message's result, for `wait` and `status`. A result that cannot be sent rejects the message. */
+  /** As `handle`, and what the handler returns is the message's result, for `wait` and `status`. A wrong result makes a dead letter at once. */
   process<D extends DescMessage, R extends DescMessage>(
     queue: ResultQueue<D, R>,
     handler: (message: Delivery<MessageShape<D>>, context: HandlerContext) => Processed<MessageInitShape<R>>,
