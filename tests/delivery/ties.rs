@@ -150,7 +150,7 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
     assert_eq!(outcomes(&publish(&mut raw, "pages", vec![part(0, &id), part(0, &Bytes::new())])), ["late", "message-not-found"]);
 
     run(&broker, "consume reports -n 1 --reject later");
-    run(&broker, "dlq redrive reports --yes");
+    run(&broker, "dlq redrive reports");
     assert_eq!(tally(&mut raw), "3 2 1 0", "a redrive keeps the headers");
 }
 
@@ -165,7 +165,7 @@ fn a_redriven_part_turns_from_failed_into_acknowledged_and_a_repeat_counts_once(
         publish(&mut raw, "pages", vec![PublishItem { delay_ms: Some(1), ..part(0, &id) }]);
         run(&broker, "consume pages -n 1 --reject broken");
         assert_eq!(ended(&mut raw), (0, 1), "{options}");
-        run(&broker, "dlq redrive pages --yes");
+        run(&broker, "dlq redrive pages");
         run(&broker, "consume pages -n 1");
         assert_eq!(ended(&mut raw), (1, 0), "{options}");
         publish(&mut raw, "pages", vec![part(0, &id), part(0, &id), part(1, &id)]);
@@ -186,7 +186,7 @@ fn the_parts_of_a_replaced_message_count_for_no_later_one_with_its_key() {
     let new = publish(&mut raw, "reports", vec![keyed(DAY_MS), opening(2, "")]);
     assert_eq!(outcomes(&new), ["replaced", "replaced"]);
     assert_eq!(outcomes(&publish(&mut raw, "pages", vec![part(0, &old)])), ["late"]);
-    run(&broker, "dlq redrive pages --yes");
+    run(&broker, "dlq redrive pages");
     run(&broker, "consume pages -n 3");
     assert_eq!(ended(&mut raw), (0, 0));
 }
@@ -207,7 +207,7 @@ fn dropped_and_expired_parts_fail_and_purged_and_filtered_ones_are_missing() {
 
     let proto = crate::support::cli::data("order.proto");
     run(&broker, &format!("schema register orders --proto {proto} --message t.Order"));
-    done(&broker, &["group", "create", "large", "-q", "orders", "--filter", "id == 'large'"]);
+    done(&broker, &["group", "create", "large", "-q", "orders", "--where", "id == 'large'"]);
     assert_eq!(outcomes(&publish(&mut raw, "orders", vec![PublishItem { payload: Bytes::new(), ..part(3, &id) }])), ["new"]);
     until("the filter has dropped it", || raw.stored("orders").is_empty());
     assert_eq!(ended(&mut raw), (0, 3));
@@ -250,6 +250,7 @@ fn what_cannot_work_is_refused_with_its_reason() {
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create events --mode stream");
     run(&broker, "queue create slow --delay 1h");
+    run(&broker, "queue create shared");
     run(&broker, "group create one -q shared");
     run(&broker, "group create two -q shared");
     let named = PublishItem { delay_key: "named".to_owned(), ..opening(3, "render") };

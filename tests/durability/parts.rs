@@ -22,7 +22,7 @@ fn finish(broker: &Broker) {
     let edit = &json_lines(broker, &["peek", "edits", "--delayed"])[0];
     assert_eq!(edit["due_at"], edit["latest_due_at"]);
     run(broker, "consume pages -n 1");
-    run(broker, "dlq redrive pages --yes");
+    run(broker, "dlq redrive pages");
     run(broker, "consume pages -n 2");
     contains_all(&run(broker, "consume reports -n 1"), &["\"qwerq-parts\":\"4\"", "\"qwerq-parts-missing\":\"0\""]);
 }
