@@ -141,6 +141,13 @@ async fn a_wait_ends_however_its_message_does() {
             assert_eq!(reports.wait(id, HOUR, None).await.expect_err("it is a dead letter").code(), Some(ErrorCode::MessageFailed));
         }
 
+        // A result that is too large makes a dead letter also where failed messages are retried for ever.
+        done(&broker, &["queue", "update", "reports", "--on-failure", "retry-forever"]);
+        let (id, request) = next().await;
+        request.delivery.ack_with(vec![0; 70_000]).expect_err("it is too large");
+        let failed = reports.wait(id, HOUR, None).await.expect_err("it is a dead letter");
+        assert!(failed.to_string().contains("70000 bytes"), "{failed}");
+
         let later = PublishOptions::new().delay(HOUR).delay_key("june");
         let id = reports.publish_with(&month("june"), later).await.expect("the broker takes it").id;
         let (removed, _) = tokio::join!(reports.wait(id, HOUR, None), reports.cancel("june"));

@@ -93,6 +93,9 @@ func (n *note) payload() []byte {
 	}
 	if n.result != nil {
 		rest.Result, rest.Contract = &n.result.payload, []byte(n.result.contract)
+		if n.result.wrong != nil {
+			rest.Reason = reasonOf(n.result.wrong.Error())
+		}
 	}
 	return append(buf, marshal(&rest)...)
 }

@@ -19,45 +19,57 @@ type ackResult struct {
 	queue    string
 	payload  []byte
 	contract string // the fingerprint of the handler's contract
+	// Why the result is left out. The broker then makes a dead letter, whereas a REJECT would follow the queue's on_failure.
+	wrong error
 }
 
-// newAckResult refuses a result that is too large. Its message is then rejected, because a retry would do the work again.
-func newAckResult(to destination, payload []byte) (*ackResult, error) {
+// newAckResult leaves out a result that is too large. Its message becomes a dead letter at once, because a retry would do the work again.
+func newAckResult(to destination, payload []byte) *ackResult {
 	if len(payload) > resultBytesMax {
-		advice := "store it elsewhere, and return where it is"
-		return nil, Fail(ErrMessageTooLarge, fmt.Sprintf("the result has %d bytes, and the limit is %d; %s", len(payload), resultBytesMax, advice))
+		text := fmt.Sprintf("the result has %d bytes, and the limit is %d; store it elsewhere, and return where it is", len(payload), resultBytesMax)
+		return &ackResult{queue: to.queue, wrong: Fail(ErrMessageTooLarge, text)}
 	}
-	return &ackResult{to.queue, slices.Clone(payload), to.contract}, nil
+	return &ackResult{queue: to.queue, payload: slices.Clone(payload), contract: to.contract}
 }
 
 // AckWith: the message is done, and its record keeps the result for Wait. It does not wait for the broker. A result that breaks the contract makes
-// the message a dead letter, and the client logs that. Above 64 KiB the error is ErrMessageTooLarge, and the message is rejected. If the broker is too old
+// the message a dead letter, and the client logs that. Above 64 KiB the error is ErrMessageTooLarge, with the same end. If the broker is too old
 // the error is ErrUnsupported, and the message stays unsettled.
 func (d *Delivery) AckWith(result []byte) error {
 	return d.ackWith(newAckResult(destination{queue: d.Queue}, result))
 }
 
-// ackWith rejects the message if its result could not be made.
-func (d *Delivery) ackWith(result *ackResult, err error) error {
+// ackWith takes nil for no result.
+func (d *Delivery) ackWith(result *ackResult) error {
+	if result == nil {
+		return d.Ack()
+	}
 	if d.lease != nil && !d.lease.session.agreed.v011 {
 		return unsupported("results", false)
 	}
-	if err != nil {
-		_ = d.Reject(err.Error())
-		return err
-	}
-	return d.settle(say{op: opAck, result: result})
+	_ = d.settle(say{op: opAck, result: result})
+	return result.wrong
 }
 
-// returned notes what a handler has returned, for the ack that follows when the hooks have agreed.
-func (d *Delivery) returned(result *ackResult, err error) error {
-	if err != nil {
-		return &rejection{error: err}
-	}
+// returned notes what a handler has returned, for the ack that follows when the hooks have agreed. They see a wrong result as a failure.
+func (d *Delivery) returned(result *ackResult) error {
 	if d.lease != nil {
 		d.lease.result.Store(result)
 	}
+	if result != nil && result.wrong != nil {
+		return &rejection{error: result.wrong}
+	}
 	return nil
+}
+
+// withResult is what is said about a handler's message. A wrong result makes a dead letter, whatever the hooks say.
+func (d *Delivery) withResult(what say) say {
+	if d.lease != nil {
+		if result := d.lease.result.Load(); result != nil && (what.op == opAck || result.wrong != nil) {
+			return say{op: opAck, result: result}
+		}
+	}
+	return what
 }
 
 // returnsResults is the option of every handler that returns results. An older broker would drop them, so the handler does not subscribe there.
@@ -123,13 +135,13 @@ func (q *ResultQueue[M, R]) Ack(m *Message[M], result R) error {
 	return m.ackWith(q.encodeResult(result))
 }
 
-func (q *ResultQueue[M, R]) encodeResult(result R) (*ackResult, error) {
+func (q *ResultQueue[M, R]) encodeResult(result R) *ackResult {
 	if !result.ProtoReflect().IsValid() {
-		return nil, nil
+		return nil
 	}
 	payload, err := encode(result)
 	if err != nil {
-		return nil, fmt.Errorf("the result cannot be encoded: %w", err)
+		return &ackResult{queue: q.to.queue, wrong: fmt.Errorf("the result cannot be encoded: %w", err)}
 	}
 	return newAckResult(q.to, payload)
 }

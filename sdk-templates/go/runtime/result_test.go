@@ -59,7 +59,7 @@ func TestProgressIsThrottledAndTheLastReportIsNotLost(t *testing.T) {
 	p.expect(opPublish, &wirePublish{})
 }
 
-func TestEachResultHasItsOwnAckAndOneAboveTheLimitIsRejected(t *testing.T) {
+func TestEachResultHasItsOwnAckAndOneAboveTheLimitIsLeftOutWithAReason(t *testing.T) {
 	_, c, p := dialNewBroker(t)
 	results := map[byte][]byte{1: {}, 2: {}, 3: nil, 4: make([]byte, resultBytesMax), 5: make([]byte, resultBytesMax+1)}
 	go c.Process(t.Context(), "q", func(_ context.Context, d *Delivery) ([]byte, error) { return results[d.Payload[0]], nil })
@@ -71,9 +71,9 @@ func TestEachResultHasItsOwnAckAndOneAboveTheLimitIsRejected(t *testing.T) {
 			t.Fatal(n, ack.LeaseIDs)
 		}
 	}
-	var reject wireSettle
-	if p.expect(opReject, &reject); !strings.Contains(reject.Reason, "65537 bytes") {
-		t.Fatal(reject)
+	var wrong wireSettle
+	if p.expect(opAck, &wrong); len(*wrong.Result) != 0 || !strings.Contains(wrong.Reason, "65537 bytes") {
+		t.Fatal(wrong)
 	}
 }
 

@@ -138,10 +138,7 @@ func (r *run) finish() bool {
 // settle: what the handler has settled itself stays so.
 func (r *run) settle(what say) {
 	for _, d := range r.deliveries {
-		if what.op == opAck && d.lease != nil {
-			what.result = d.lease.result.Load()
-		}
-		_ = d.settle(what)
+		_ = d.settle(d.withResult(what))
 	}
 }
 

@@ -234,7 +234,10 @@ func (c *connection) onSettle(op byte, request uint32, m fields) {
 	if m.number(7) != 0 {
 		handled.Settlement = Snoozed
 	}
-	if _, ok := m[9]; ok {
+	if _, ok := m[9]; ok && handled.Reason != "" {
+		// The client could not send the result.
+		handled.Settlement = Rejected
+	} else if ok {
 		result := append([]byte{}, m.bytes(9)...)
 		handled.result = &result
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,6 +42,9 @@ func TestATestSeesTheResultAndTheProgress(t *testing.T) {
 	var result text
 	if err := handled.Decode(&result); err != nil || result.Value != "may{3 1 0 2}" || *handled.Progress != (qwerqtest.Progress{Percent: 90, Text: "almost"}) {
 		t.Error(handled, result.Value, err)
+	}
+	if large := broker.Deliver("reports", qwerqtest.Message{Body: wrapperspb.String(strings.Repeat("x", 70_000))}); large.Settlement != qwerqtest.Rejected {
+		t.Error(large)
 	}
 	if plain := broker.Deliver("pages", qwerqtest.Message{}); plain.Result() != nil || plain.Decode(&result) == nil {
 		t.Error(plain)

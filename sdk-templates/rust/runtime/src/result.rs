@@ -19,7 +19,7 @@ use crate::feature;
 use crate::id::MessageId;
 use crate::lease::{Confirmation, Lease};
 use crate::queue::{Queue, Typed};
-use crate::settlement::{Say, Settlement};
+use crate::settlement::Say;
 use crate::tracking::MessageStatus;
 
 /// What an older broker lacks.
@@ -31,6 +31,15 @@ pub(crate) struct AckResult {
     pub(crate) payload: Bytes,
     /// The fingerprint of the handler's contract.
     pub(crate) contract: Option<[u8; 32]>,
+    /// Why the result is left out. The broker then makes a dead letter, whereas a REJECT would follow the queue's `on_failure`.
+    pub(crate) reason: Option<String>,
+}
+
+impl AckResult {
+    pub(crate) fn new(payload: Bytes, contract: Option<[u8; 32]>) -> AckResult {
+        let reason = too_large(&payload);
+        AckResult { payload: if reason.is_none() { payload } else { Bytes::new() }, contract, reason }
+    }
 }
 
 /// Why a result is too large, if it is. Its message becomes a dead letter at once, because a retry would do the work again.
@@ -40,17 +49,15 @@ pub(crate) fn too_large(result: &[u8]) -> Option<String> {
         .then(|| format!("the result has {bytes} bytes, and the limit is {RESULT_BYTES_MAX}; store it elsewhere, and return where it is"))
 }
 
-/// Acknowledges with a result, or rejects the message if that is too large. `None`: there is no lease, or it has ended.
+/// Acknowledges with a result. `None`: there is no lease, or it has ended.
 fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, Error> {
     let Some(lease) = lease else { return Ok(None) };
     if !lease.has_0_1_1() {
         return Err(feature::unsupported(RESULTS, false));
     }
-    if let Some(reason) = too_large(&result.payload) {
-        lease.settle(Settlement::Reject { reason: reason.clone() });
-        return Err(Error::local(ErrorCode::MessageTooLarge, reason));
-    }
-    Ok(lease.say_confirmed(Say::Result(Box::new(result))).ok())
+    let refused = result.reason.clone();
+    let confirmation = lease.say_confirmed(Say::Result(Box::new(result))).ok();
+    refused.map_or(Ok(confirmation), |reason| Err(Error::local(ErrorCode::MessageTooLarge, reason)))
 }
 
 impl Delivery {
@@ -58,9 +65,9 @@ impl Delivery {
     /// contract makes the message a dead letter, and the client logs that.
     ///
     /// # Errors
-    /// `message-too-large` above 64 KiB; the message is rejected then. `unsupported` if the broker is too old; it is left to its lease then.
+    /// `message-too-large` above 64 KiB; the message becomes a dead letter. `unsupported` if the broker is too old; it is left to its lease then.
     pub fn ack_with(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
-        ack(self.take_lease(), AckResult { payload: result.into(), contract: None }).map(drop)
+        ack(self.take_lease(), AckResult::new(result.into(), None)).map(drop)
     }
 
     /// The same; returns when that is durable.
@@ -69,7 +76,7 @@ impl Delivery {
     /// Those of [`Delivery::ack_with`] and [`Delivery::ack_confirmed`], and `schema-violation`.
     pub async fn ack_with_confirmed(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
         let Some(lease) = self.take_lease() else { return Ok(()) };
-        ack(Some(lease), AckResult { payload: result.into(), contract: None })?.ok_or_else(Error::stale_lease)?.wait().await
+        ack(Some(lease), AckResult::new(result.into(), None))?.ok_or_else(Error::stale_lease)?.wait().await
     }
 }
 
@@ -94,7 +101,7 @@ impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R>
     /// # Errors
     /// See [`Delivery::ack_with`].
     pub fn ack(&self, mut message: Typed<M>, result: &R) -> Result<(), Error> {
-        let result = AckResult { payload: result.encode_to_vec().into(), contract: self.contract().known_fingerprint() };
+        let result = AckResult::new(result.encode_to_vec().into(), self.contract().known_fingerprint());
         ack(message.delivery.take_lease(), result).map(drop)
     }
 

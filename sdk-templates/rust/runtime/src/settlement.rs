@@ -147,7 +147,7 @@ impl Note {
         match &self.say {
             Say::Settle(_) | Say::Progress(_) => {}
             Say::Result(result) => {
-                settle.result = Some(result.payload.clone());
+                (settle.result, settle.reason) = (Some(result.payload.clone()), result.reason.clone().unwrap_or_default());
                 settle.contract = result.contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract));
             }
             Say::Failed(_, stack) => settle.stack.clone_from(stack),

@@ -10,7 +10,7 @@ use qwerq::{App, Client, ConsumeOptions, Ctx, Ending, ErrorCode, Failure, Messag
 use tokio::time::Instant;
 
 use crate::shop::{Report, ReportRequest, month};
-use crate::support::{Broker, Peer, broker, connected, hello_ack, message, seqs};
+use crate::support::{Broker, Peer, broker, connected, delivered, hello_ack, message, seqs};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -116,6 +116,17 @@ async fn equal_results_have_an_ack_each() {
         let (_, ack) = peer.expect::<wire::Settle>(Opcode::Ack).await;
         assert_eq!((seqs(&ack), ack.result.as_deref()), (vec![seq], Some(&b"same"[..])));
     }
+}
+
+#[tokio::test]
+async fn a_worker_says_why_it_leaves_a_result_out() {
+    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    tokio::spawn(App::new(client).worker(echo).run_until(std::future::pending()));
+    let subscription = peer.consume_ack().await.subscription;
+    let messages = vec![wire::Delivered { payload: vec![0; RESULT_BYTES_MAX + 1].into(), ..delivered(1) }];
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, ..wire::Deliver::default() }).await;
+    let (_, ack) = peer.expect::<wire::Settle>(Opcode::Ack).await;
+    assert!(ack.result == Some(qwerq::Bytes::new()) && ack.reason.contains("65537 bytes"), "{ack:?}");
 }
 
 #[tokio::test(start_paused = true)]

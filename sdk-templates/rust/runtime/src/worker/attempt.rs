@@ -93,15 +93,6 @@ pub(crate) fn result_of(worker: &Worker, ctx: &Ctx) -> Option<Bytes> {
     worker.returns_results.then(|| ctx.result()).flatten()
 }
 
-/// The ack of an attempt. A hook may have hidden that its result is too large, which still makes a dead letter.
-fn ack(worker: &Worker, ctx: &Ctx) -> Say {
-    let Some(payload) = result_of(worker, ctx) else { return Say::Settle(Settlement::Ack) };
-    match too_large(&payload) {
-        Some(reason) => Say::Settle(Settlement::Reject { reason }),
-        None => Say::Result(Box::new(AckResult { payload, contract: worker.options.contract })),
-    }
-}
-
 fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
     let reason = match &worker.contract {
         Some(contract) => format!("the payload is not a {}: {error}", contract.message_type),
@@ -126,9 +117,13 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         return;
     }
     let unfinished = Unfinished(&ctx, &worker);
-    match run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type) {
+    let ended = run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
+    let result = result_of(&worker, &ctx).map(|result| AckResult::new(result, worker.options.contract));
+    // Hooks have seen a result that is too large as a failure. It makes a dead letter, whatever they say.
+    let is_too_large = result.as_ref().is_some_and(|result| result.reason.is_some());
+    match if is_too_large { Ok(()) } else { ended } {
         Ok(()) => {
-            ctx.settle(ack(&worker, &ctx));
+            ctx.settle(result.map_or(Say::Settle(Settlement::Ack), |result| Say::Result(Box::new(result))));
         }
         Err(failure) => {
             if ctx.settle(failure.clone().into_say(&worker)) && failure.snoozes().is_none() {
