@@ -207,7 +207,7 @@ fn dropped_and_expired_parts_fail_and_purged_and_filtered_ones_are_missing() {
 
     let proto = crate::support::cli::data("order.proto");
     run(&broker, &format!("schema register orders --proto {proto} --message t.Order"));
-    done(&broker, &["group", "create", "large", "-q", "orders", "--where", "id == 'large'"]);
+    assert!(broker.run(&["group", "create", "large", "-q", "orders", "--where", "id == 'large'"]).status.success());
     assert_eq!(outcomes(&publish(&mut raw, "orders", vec![PublishItem { payload: Bytes::new(), ..part(3, &id) }])), ["new"]);
     until("the filter has dropped it", || raw.stored("orders").is_empty());
     assert_eq!(ended(&mut raw), (0, 3));
