@@ -15,8 +15,8 @@ import (
 
 // This does not compile with a version of package qwerq that does not fit: take another one, or run `qwer-q gen` again.
 const (
-	_ = qwerq.Generated(1 - qwerq.GeneratedMin)
-	_ = qwerq.Generated(qwerq.GeneratedMax - 1)
+	_ = qwerq.Generated(2 - qwerq.GeneratedMin)
+	_ = qwerq.Generated(qwerq.GeneratedMax - 2)
 )
 
 // Queues has a typed member for each queue. All of them share one connection; any number of goroutines may use it.
@@ -91,4 +91,12 @@ func (q *Queues) ServePricing(ctx context.Context, server PricingServer, options
 			return q.PricingGetQuote.Serve(ctx, server.GetQuote, options...)
 		},
 	)
+}
+
+// Outbox publishes in a transaction of PostgreSQL: Outbox.QUEUE.Publish(ctx, qwerq.Tx(tx.Exec), message). It needs no broker.
+var Outbox = struct {
+	// Everything is the outbox of queue everything.
+	Everything qwerq.QueueOutbox[*everythingv1.Everything]
+}{
+	qwerq.NewOutbox[*everythingv1.Everything](&everythingContract),
 }

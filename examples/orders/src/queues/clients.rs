@@ -41,6 +41,22 @@ impl Queues {
     }
 }
 
+/// Publishes in a transaction of PostgreSQL: `outbox().QUEUE().row(&message)`. It needs no broker.
+pub fn outbox() -> Outbox {
+    Outbox
+}
+
+/// The outbox of each queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Outbox;
+
+impl Outbox {
+    /// The outbox of queue `orders`.
+    pub fn orders(&self) -> ::qwerq::QueueOutbox<contracts::Orders> {
+        ::qwerq::QueueOutbox::new()
+    }
+}
+
 /// What each queue's contract was when this was generated.
 pub mod contracts {
     /// The contract of queue `orders`.

@@ -41,6 +41,22 @@ impl Queues {
     }
 }
 
+/// Publishes in a transaction of PostgreSQL: `outbox().QUEUE().row(&message)`. It needs no broker.
+pub fn outbox() -> Outbox {
+    Outbox
+}
+
+/// The outbox of each queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Outbox;
+
+impl Outbox {
+    /// The outbox of queue `movements`.
+    pub fn movements(&self) -> ::qwerq::QueueOutbox<contracts::Movements> {
+        ::qwerq::QueueOutbox::new()
+    }
+}
+
 /// What each queue's contract was when this was generated.
 pub mod contracts {
     /// The contract of queue `movements`.

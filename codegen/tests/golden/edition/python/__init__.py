@@ -26,3 +26,14 @@ class Queues(qwerq.Queues):
 
 
 connect = Queues.connect
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self.features = qwerq.QueueOutbox(FEATURES)
+        """The outbox of queue `features`."""
+
+
+outbox = _Outbox()

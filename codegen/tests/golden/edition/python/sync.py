@@ -20,3 +20,14 @@ class Queues(qwerq.SyncQueues):
 
 
 connect = Queues.connect
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self.features = qwerq.SyncQueueOutbox(FEATURES)
+        """The outbox of queue `features`."""
+
+
+outbox = _Outbox()

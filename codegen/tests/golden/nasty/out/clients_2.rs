@@ -89,6 +89,52 @@ impl Queues {
     }
 }
 
+/// Publishes in a transaction of PostgreSQL: `outbox().QUEUE().row(&message)`. It needs no broker.
+pub fn outbox() -> Outbox {
+    Outbox
+}
+
+/// The outbox of each queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Outbox;
+
+impl Outbox {
+    /// The outbox of queue `1st.Queue`.
+    pub fn _1st_queue(&self) -> ::qwerq::QueueOutbox<contracts::_1stQueue> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `client`.
+    pub fn client_queue(&self) -> ::qwerq::QueueOutbox<contracts::ClientQueue> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `connect`.
+    pub fn connect(&self) -> ::qwerq::QueueOutbox<contracts::Connect> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `new`.
+    pub fn new_queue(&self) -> ::qwerq::QueueOutbox<contracts::NewQueue> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `orders.created`.
+    pub fn orders_created_queue(&self) -> ::qwerq::QueueOutbox<contracts::OrdersCreatedQueue> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `self`.
+    pub fn self_(&self) -> ::qwerq::QueueOutbox<contracts::Self_> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `type`.
+    pub fn r#type(&self) -> ::qwerq::QueueOutbox<contracts::Type> {
+        ::qwerq::QueueOutbox::new()
+    }
+}
+
 /// What each queue's contract was when this was generated.
 pub mod contracts {
     /// The contract of queue `1st.Queue`.

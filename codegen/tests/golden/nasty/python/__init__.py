@@ -55,3 +55,26 @@ class Queues(qwerq.Queues):
 
 
 connect = Queues.connect
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self._1st_queue = qwerq.QueueOutbox(_1ST_QUEUE)
+        """The outbox of queue `1st.Queue`."""
+        self.client_queue = qwerq.QueueOutbox(CLIENT_QUEUE)
+        """The outbox of queue `client`."""
+        self.connect_queue = qwerq.QueueOutbox(CONNECT_QUEUE)
+        """The outbox of queue `connect`."""
+        self.new = qwerq.QueueOutbox(NEW)
+        """The outbox of queue `new`."""
+        self.orders_created_queue = qwerq.QueueOutbox(ORDERS_CREATED_QUEUE)
+        """The outbox of queue `orders.created`."""
+        self.self = qwerq.QueueOutbox(SELF)
+        """The outbox of queue `self`."""
+        self.type = qwerq.QueueOutbox(TYPE)
+        """The outbox of queue `type`."""
+
+
+outbox = _Outbox()

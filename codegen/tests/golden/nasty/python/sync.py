@@ -36,3 +36,26 @@ class Queues(qwerq.SyncQueues):
 
 
 connect = Queues.connect
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self._1st_queue = qwerq.SyncQueueOutbox(_1ST_QUEUE)
+        """The outbox of queue `1st.Queue`."""
+        self.client_queue = qwerq.SyncQueueOutbox(CLIENT_QUEUE)
+        """The outbox of queue `client`."""
+        self.connect_queue = qwerq.SyncQueueOutbox(CONNECT_QUEUE)
+        """The outbox of queue `connect`."""
+        self.new = qwerq.SyncQueueOutbox(NEW)
+        """The outbox of queue `new`."""
+        self.orders_created_queue = qwerq.SyncQueueOutbox(ORDERS_CREATED_QUEUE)
+        """The outbox of queue `orders.created`."""
+        self.self = qwerq.SyncQueueOutbox(SELF)
+        """The outbox of queue `self`."""
+        self.type = qwerq.SyncQueueOutbox(TYPE)
+        """The outbox of queue `type`."""
+
+
+outbox = _Outbox()

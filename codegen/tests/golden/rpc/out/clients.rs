@@ -75,6 +75,11 @@ impl Queues {
         self.client.service::<contracts::PricingWithdraw>()
     }
 
+    /// Queue `quotes`, which carries `A` and has results of `shop.v1.Quote`.
+    pub fn quotes(&self) -> ::qwerq::ResultQueue<super::A, super::shop::v1::Quote> {
+        self.client.result_queue::<contracts::Quotes>()
+    }
+
     /// Queue `type.match`, which is called with `A` and replies with `A`.
     pub fn type_match(&self) -> ::qwerq::Service<super::A, super::A> {
         self.client.service::<contracts::TypeMatch>()
@@ -185,6 +190,27 @@ impl TypeCalls {
     }
 }
 
+/// Publishes in a transaction of PostgreSQL: `outbox().QUEUE().row(&message)`. It needs no broker.
+pub fn outbox() -> Outbox {
+    Outbox
+}
+
+/// The outbox of each queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Outbox;
+
+impl Outbox {
+    /// The outbox of queue `desk`.
+    pub fn desk(&self) -> ::qwerq::QueueOutbox<contracts::Desk> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `quotes`.
+    pub fn quotes(&self) -> ::qwerq::QueueOutbox<contracts::Quotes> {
+        ::qwerq::QueueOutbox::new()
+    }
+}
+
 /// What each queue's contract was when this was generated.
 pub mod contracts {
     /// The contract of queue `desk`.
@@ -286,6 +312,23 @@ pub mod contracts {
     impl ::qwerq::CallContract for PricingWithdraw {
         const REPLY_TYPE: &'static str = "google.protobuf.Empty";
         type Reply = ();
+    }
+
+    /// The contract of queue `quotes`.
+    #[derive(Clone, Copy, Debug)]
+    pub struct Quotes;
+
+    impl ::qwerq::Contract for Quotes {
+        const QUEUE: &'static str = "quotes";
+        const MESSAGE_TYPE: &'static str = "A";
+        const FINGERPRINT: [u8; 32] = [0; 32];
+        const VERSION: u32 = 0;
+        type Message = super::super::A;
+    }
+
+    impl ::qwerq::ResultContract for Quotes {
+        const RESULT_TYPE: &'static str = "shop.v1.Quote";
+        type Result = super::super::shop::v1::Quote;
     }
 
     /// The contract of queue `type.match`.

@@ -2,7 +2,7 @@
 # flake8: noqa
 # fmt: off
 # pyright: reportConstantRedefinition=false, reportPrivateUsage=false, reportUnusedImport=false
-# Contracts: desk, desk.find, eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it, pricing.explain, pricing.get_quote, pricing.withdraw, type.match.
+# Contracts: desk, desk.find, eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it, pricing.explain, pricing.get_quote, pricing.withdraw, quotes, type.match.
 """A typed client for each queue."""
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL
 PRICING_EXPLAIN = qwerq.CallContract("pricing.explain", _pricing__pb2.Quote, _pricing__pb2.Quote, version=0, fingerprint="")
 PRICING_GET_QUOTE = qwerq.CallContract("pricing.get_quote", _pricing__pb2.QuoteRequest, _pricing__pb2.Quote, version=0, fingerprint="")
 PRICING_WITHDRAW = qwerq.CallContract("pricing.withdraw", _pricing__pb2.Quote, _google_dot_protobuf_dot_empty__pb2.Empty, version=0, fingerprint="")
+QUOTES = qwerq.ResultContract("quotes", _rootless__pb2.A, _pricing__pb2.Quote, version=0, fingerprint="")
 TYPE_MATCH = qwerq.CallContract("type.match", _rootless__pb2.A, _rootless__pb2.A, version=0, fingerprint="")
 
 
@@ -43,6 +44,8 @@ class Queues(qwerq.Queues):
         """Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`."""
         self.pricing_withdraw = client.service(PRICING_WITHDRAW)
         """Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`."""
+        self.quotes = client.queue(QUOTES)
+        """Queue `quotes`, which carries `A` with the result `shop.v1.Quote`."""
         self.type_match = client.service(TYPE_MATCH)
         """Queue `type.match`, which is called with `A` and replies with `A`."""
         self.eu_a_service_under_a_prefix = EuAServiceUnderAPrefixCalls(self)
@@ -118,3 +121,16 @@ def type_handlers(server: TypeServer) -> qwerq.CallHandlers:
     return (
         qwerq.call_handler(TYPE_MATCH, server.match),
     )
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self.desk = qwerq.QueueOutbox(DESK)
+        """The outbox of queue `desk`."""
+        self.quotes = qwerq.QueueOutbox(QUOTES)
+        """The outbox of queue `quotes`."""
+
+
+outbox = _Outbox()

@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 from . import qwerq
-from . import DESK, DESK_FIND, EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL_OF_IT, PRICING_EXPLAIN, PRICING_GET_QUOTE, PRICING_WITHDRAW, TYPE_MATCH
+from . import DESK, DESK_FIND, EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL_OF_IT, PRICING_EXPLAIN, PRICING_GET_QUOTE, PRICING_WITHDRAW, QUOTES, TYPE_MATCH
 
 
 class Queues(qwerq.SyncQueues):
@@ -27,8 +27,23 @@ class Queues(qwerq.SyncQueues):
         """Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`."""
         self.pricing_withdraw = client.service(PRICING_WITHDRAW)
         """Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`."""
+        self.quotes = client.queue(QUOTES)
+        """Queue `quotes`, which carries `A` with the result `shop.v1.Quote`."""
         self.type_match = client.service(TYPE_MATCH)
         """Queue `type.match`, which is called with `A` and replies with `A`."""
 
 
 connect = Queues.connect
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self.desk = qwerq.SyncQueueOutbox(DESK)
+        """The outbox of queue `desk`."""
+        self.quotes = qwerq.SyncQueueOutbox(QUOTES)
+        """The outbox of queue `quotes`."""
+
+
+outbox = _Outbox()

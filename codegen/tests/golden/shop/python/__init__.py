@@ -30,3 +30,14 @@ class Queues(qwerq.Queues):
 
 
 connect = Queues.connect
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self.orders_created = qwerq.QueueOutbox(ORDERS_CREATED)
+        """The outbox of queue `orders.created`."""
+
+
+outbox = _Outbox()

@@ -22,3 +22,14 @@ class Queues(qwerq.SyncQueues):
 
 
 connect = Queues.connect
+
+
+class _Outbox:
+    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+
+    def __init__(self) -> None:
+        self.orders_created = qwerq.SyncQueueOutbox(ORDERS_CREATED)
+        """The outbox of queue `orders.created`."""
+
+
+outbox = _Outbox()

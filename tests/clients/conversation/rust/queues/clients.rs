@@ -121,6 +121,62 @@ impl Queues {
     }
 }
 
+/// Publishes in a transaction of PostgreSQL: `outbox().QUEUE().row(&message)`. It needs no broker.
+pub fn outbox() -> Outbox {
+    Outbox
+}
+
+/// The outbox of each queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Outbox;
+
+impl Outbox {
+    /// The outbox of queue `again.go`.
+    pub fn again_go(&self) -> ::qwerq::QueueOutbox<contracts::AgainGo> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `again.python`.
+    pub fn again_python(&self) -> ::qwerq::QueueOutbox<contracts::AgainPython> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `again.rust`.
+    pub fn again_rust(&self) -> ::qwerq::QueueOutbox<contracts::AgainRust> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `again.typescript`.
+    pub fn again_typescript(&self) -> ::qwerq::QueueOutbox<contracts::AgainTypescript> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `from.future`.
+    pub fn from_future(&self) -> ::qwerq::QueueOutbox<contracts::FromFuture> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `from.go`.
+    pub fn from_go(&self) -> ::qwerq::QueueOutbox<contracts::FromGo> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `from.python`.
+    pub fn from_python(&self) -> ::qwerq::QueueOutbox<contracts::FromPython> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `from.rust`.
+    pub fn from_rust(&self) -> ::qwerq::QueueOutbox<contracts::FromRust> {
+        ::qwerq::QueueOutbox::new()
+    }
+
+    /// The outbox of queue `from.typescript`.
+    pub fn from_typescript(&self) -> ::qwerq::QueueOutbox<contracts::FromTypescript> {
+        ::qwerq::QueueOutbox::new()
+    }
+}
+
 /// What each queue's contract was when this was generated.
 pub mod contracts {
     /// The contract of queue `again.go`.
