@@ -8,6 +8,9 @@ use std::sync::{LazyLock, PoisonError, RwLock};
 use clap::error::{ContextKind, ContextValue};
 use qwerq_proto::secret::{self, Secret};
 
+/// What stands before a password in a connection string.
+const PASSWORD_KEY: &str = "password=";
+
 /// The tokens that this process was given.
 static GIVEN: LazyLock<RwLock<Vec<Secret>>> = LazyLock::new(|| {
     // Read before clap, whose errors quote the command line.
@@ -34,12 +37,15 @@ pub fn hidden(text: &str) -> String {
 pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
     let said = error.render().to_string();
     let mut shown = said.clone();
+    // A connection string of PostgreSQL that has lost its quotes, or stands in the wrong place.
+    for word in std::env::args_os().map(|word| word.to_string_lossy().into_owned()) {
+        if let Some(at) = word.to_ascii_lowercase().find(PASSWORD_KEY).filter(|_| !word.contains("://")) {
+            shown = shown.replace(&word[at..], &format!("{PASSWORD_KEY}{}", secret::HIDDEN));
+        }
+    }
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
         if let Some(ContextValue::String(word)) = error.get(kind) {
-            // The words of a connection string of PostgreSQL that has lost its quotes.
-            let password =
-                word.to_ascii_lowercase().find("password=").map(|at| format!("{}{}", &word[..at + "password=".len()], secret::HIDDEN));
-            shown = shown.replace(word, &secret::hidden_in_address(password.as_ref().unwrap_or(word)));
+            shown = shown.replace(word, &secret::hidden_in_address(word));
         }
     }
     Some(hidden(&shown)).filter(|shown| error.use_stderr() && *shown != said)
