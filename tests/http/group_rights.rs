@@ -43,7 +43,7 @@ fn it_may_do_for_another_group_only_what_a_token_without_consume_may() {
         Opcode::ALL.iter().copied().zip(1..).filter(is_forbidden).map(|(opcode, _)| opcode).collect()
     };
     let mut without = forbidden("caller", ("call", "orders"));
-    without.push(Opcode::Call);
+    without.extend([Opcode::Call, Opcode::MessageStatus]);
     let mut other = forbidden("mailer", ("consume", "orders:mailer"));
     [&mut without, &mut other].into_iter().for_each(|opcodes| opcodes.sort_by_key(|opcode| *opcode as u8));
     assert_eq!(other, without);
