@@ -56,7 +56,7 @@ impl DatabaseArgs {
             return Err(Failure::usage("no database is named").next_step("give --database-url, or set QWERQ_DATABASE_URL or DATABASE_URL"));
         };
         let mut settings = Settings::parse(&url, &variable).map_err(|why| {
-            let form = "write it as postgres://USER:PASSWORD@HOST:PORT/NAME, and percent-encode the password's special characters";
+            let form = "percent-encode the special characters of its password; `qwer-q outbox relay --help` shows a URL";
             Failure::usage(format!("the URL of the database {why}")).next_step(form)
         })?;
         settings.schema = self.schema.clone().filter(|schema| !schema.is_empty()).or(settings.schema.take());
