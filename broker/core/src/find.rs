@@ -224,6 +224,20 @@ mod tests {
     }
 
     #[test]
+    fn the_hashes_of_a_delayed_message_are_in_its_row() {
+        use crate::{Delayed, DelayedKey, DelayedMessage, Priority};
+        let properties = Properties { find: FindHashes::of(id(0), "id", "7"), priority: Priority::MAX, ..Properties::PLAIN };
+        let (key, message) = (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
+        for delay_key in ["", "k"] {
+            let (mut delayed, mut loaded, mut row) = (Delayed::default(), Delayed::default(), Vec::new());
+            delayed.insert(key, message, delay_key);
+            assert!(delayed.encode(key, &mut row));
+            loaded.decode(key, &mut Decoder::new(&row)).unwrap();
+            assert_eq!(loaded.get(key), Some(message));
+        }
+    }
+
+    #[test]
     fn an_ordering_key_needs_no_hashes() {
         let (messages, probe) = (messages(3_000, |_| None), Probe::for_values(None, "", ["7"; 2]));
         assert_eq!(scan(&messages, &probe, 0), [7]);
