@@ -121,7 +121,7 @@ fn take_over_journal(
     store.load(|key, value| {
         let format = Format::of_row(key, value);
         if format > Format::FIRST {
-            found.insert((Reverse(format), state.subject_of_row(key)));
+            found.insert((Reverse(format), state.subject_of_row(key, format)));
         }
         Ok::<_, Infallible>(())
     })?;

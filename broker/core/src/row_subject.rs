@@ -1,24 +1,25 @@
 //! What a row is about, in an operator's words. `row.rs` lists the rows.
 
+use crate::format::Format;
 use crate::ids::{GroupId, QueueId};
 use crate::row::{QueueRow, RowKind};
 use crate::state::State;
 
 impl State {
-    /// Names what the row with this key holds, such as `queue orders: the schedule nightly`.
+    /// Names what needs `format` in the row with this key, such as `queue orders: the schedule nightly`.
     #[must_use]
-    pub fn subject_of_row(&self, key: &[u8]) -> String {
+    pub fn subject_of_row(&self, key: &[u8], format: Format) -> String {
         match key {
             [kind, name @ ..] if *kind == RowKind::Token.byte() => Some(format!("token {}", String::from_utf8_lossy(name))),
             [kind, a, b, c, d, part, rest @ ..] if *kind == RowKind::Queue.byte() => {
-                self.subject_of_part(QueueId(u32::from_be_bytes([*a, *b, *c, *d])), *part, rest)
+                self.subject_of_part(QueueId(u32::from_be_bytes([*a, *b, *c, *d])), *part, rest, format)
             }
             _ => None,
         }
         .unwrap_or_else(|| "data of a later version".to_owned())
     }
 
-    fn subject_of_part(&self, id: QueueId, part: u8, rest: &[u8]) -> Option<String> {
+    fn subject_of_part(&self, id: QueueId, part: u8, rest: &[u8], format: Format) -> Option<String> {
         let queue = self.queue(id.owner())?;
         let group = rest.try_into().ok().and_then(|id| queue.groups().get(&GroupId(u32::from_be_bytes(id)))).map(|group| &group.name);
         let what = match (QueueRow::from_byte(part), group) {
@@ -26,6 +27,9 @@ impl State {
             (Some(QueueRow::Queue), _) => "its options, its labels, or its use through the SQS port".to_owned(),
             (Some(QueueRow::SchemaVersion | QueueRow::SchemaMarks), _) => "its contract".to_owned(),
             (Some(QueueRow::Group), Some(group)) => format!("the filter of group {group}"),
+            (Some(QueueRow::Chunk | QueueRow::Delayed), _) if format >= Format::V0_1_1 => {
+                "messages that came under `--find-by` or `--keep-finished`".to_owned()
+            }
             (Some(QueueRow::Chunk), _) => "messages with a lane or a priority".to_owned(),
             (Some(QueueRow::Delayed), _) => "delayed messages with a lane, a priority or a delay key".to_owned(),
             (Some(QueueRow::Tie), _) => "messages that have a max_delay, wait for parts, or are parts".to_owned(),
