@@ -66,13 +66,15 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
     let after = records(&mut raw, "q");
     assert_eq!((&after[..3], &message(&after[3]).payload[..]), (&before[..], &b"the fourth order"[..]));
 
+    // The dead letter came under the option, so it needs format 9 too.
+    done(&broker, &["queue", "purge", "q.dlq", "--yes"]);
     let off = wire::QueueOptions { keep_finished_ms: Some(0), ..wire::QueueOptions::default() };
     let update = wire::QueueUpdate { name: "q".to_owned(), options: Some(off), ..wire::QueueUpdate::default() };
     let _: wire::QueueInfo = raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 1);
     assert_eq!(places(&broker.data().join("store"), b"the first order"), []);
-    assert_eq!(restarted(&mut broker).letters("q").len(), 1);
+    assert_eq!(restarted(&mut broker).info("q").records, None);
 }
 
 #[test]
