@@ -28,7 +28,8 @@ fn each(objects: &[Value], pointer: &str) -> Value {
 
 fn fetch(worker: &mut Raw) -> wire::Delivered {
     let fetch = wire::Fetch { queue: "orders".to_owned(), group: "billing".to_owned(), max: 1, wait_ms: 60_000, ..wire::Fetch::default() };
-    worker.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.remove(0)
+    worker.send(Opcode::Fetch, Some(1), &fetch);
+    worker.expect::<wire::Fetched>(Opcode::Fetched).messages.remove(0)
 }
 
 /// A broker whose queue `orders` keeps records, and a worker of its group `billing`.
