@@ -70,6 +70,7 @@ pub fn of_records(changes: &wire::QueueOptions, queue: &wire::QueueInfo, now: Sy
     let by_age = changes.keep_finished_ms.filter(|ms| *ms < options.keep_finished_ms() && Duration::from_millis(*ms) < age);
     let by_age = by_age.map(|ms| format!("of {all}, the change erases those that are older than {}", duration::format_ms(ms)));
     let by_size = changes.keep_finished_bytes.filter(|bytes| *bytes != options.keep_finished_bytes() && (1..records.bytes).contains(bytes));
-    let by_size = by_size.map(|bytes| format!("of {all}, the change erases the oldest, until the rest fits into {}", size::format(bytes)));
+    let by_size =
+        by_size.map(|bytes| format!("of {all}, the change erases the oldest, until the rest keeps the limit of {}", size::format(bytes)));
     by_age.into_iter().chain(by_size).collect()
 }

@@ -5,9 +5,9 @@ use std::time::SystemTime;
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, QueueInfo};
-use qwerq_broker::quantity::counted;
+use qwerq_broker::quantity::{self, counted};
 use qwerq_json::{Event, Findings, TrackedMessage};
-use qwerq_proto::{FIND_VALUE_BYTES_MAX, excerpt, size, wire};
+use qwerq_proto::{FIND_VALUE_BYTES_MAX, excerpt, wire};
 
 use super::message::view::cut;
 use crate::broker::setup::pipelined;
@@ -134,7 +134,7 @@ fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
         // The groups of a queue share a publish.
         if published.insert((&object.queue, &object.id, published_at_ms)) {
             let payload = match object.payload_left_out {
-                true => format!("(a payload of {})", size::format(object.payload_bytes)),
+                true => format!("(a payload of {})", quantity::bytes(object.payload_bytes)),
                 false => cut(&object.payload.words(), PAYLOAD_CHARS),
             };
             rows.push((Some(published_at_ms), object, None, format!("published {} {payload}", object.id)));
