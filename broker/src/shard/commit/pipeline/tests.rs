@@ -66,9 +66,12 @@ fn ack(leases: Vec<Bytes>) -> Command {
 /// A shard with the queue `orders`, whose disk is fast so far.
 async fn start(data: &Path) -> Stepped {
     let mut stepped = Stepped::start_durable(data);
+    // The real disk may be slow, and the shard must not learn that.
+    stepped.shard.leader.pipeline = Pipeline::new(Commits::Inline);
     stepped.publish(0, "orders", item("first"));
     stepped.send(consume());
     while stepped.turn() {}
+    stepped.shard.leader.pipeline = Pipeline::new(Commits::Automatic);
     stepped.frames().await;
     stepped
 }
