@@ -115,7 +115,7 @@ test("a_status_is_about_one_group", async (t) => {
   await assert.rejects(client.status("grouped", id), { code: "group-required" });
 });
 
-test("a_unique_key_is_queued_once_and_a_replacement_inherits_the_longest_delay", async (t) => {
+test("a_unique_key_is_queued_once_and_the_longest_delay_holds", async (t) => {
   const { client } = await connected(t);
   const publish = (): ReturnType<typeof client.publish> => client.publish("unique", Uint8Array.of(1), { uniqueKey: "product-7" });
   const [first, second] = [await publish(), await publish()];
