@@ -131,6 +131,7 @@ def read_by_hand(code: str, fields: dict[str, Any], frame: Frame) -> None:
             fields.get("reason", ""),
             int(fields["delay_ms"]) if "delay_ms" in fields else None,
             int(fields.get("visibility_timeout_ms", 0)),
+            result=base64.b64decode(fields["result"]) if "result" in fields else None,
         )
         note = Note(say, [] if fields.get("confirm") else None)
         note.leases += [base64.b64decode(lease) for lease in fields["lease_ids"]]

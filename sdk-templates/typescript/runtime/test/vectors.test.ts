@@ -29,7 +29,8 @@ const values: ReadonlyMap<string, string> = new Map(
 );
 
 /** What this client has no descriptors of. */
-const FOREIGN = /^((Audit|Backup|Change|Cluster|Control|History|Lane|Message|Schedule|Status|Stored|Token)\w*|DeadLetterKinds|Dump|PeekDelayed|Refusals|SchemaChanged)$/;
+const FOREIGN =
+  /^((Audit|Backup|Change|Cluster|Control|History|Lane|Message(?!Status)|Record|Schedule|Status|Stored|Token)\w*|DeadLetterKinds|Dump|Find|Found|PeekDelayed|Refusals|SchemaChanged)$/;
 
 /** The fields that its descriptors leave out, by message. The program that writes them has the list. */
 const unused: ReadonlyMap<string, string[]> = new Map(
