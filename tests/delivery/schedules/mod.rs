@@ -210,7 +210,7 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
 fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_time() {
     let mut broker = Broker::start(&[]);
     let next = |broker: &Broker, name: &str| {
-        done(broker, &["schedule", "create", name, "-q", "jobs", "--cron", "0 9 29 2 *", "--jitter", "10m"]);
+        done(broker, &["schedule", "create", name, "-q", "jobs", "--cron", "0 9 29 2 *", "--jitter", "10m", "--body", "x"]);
         let request = wire::ScheduleName { queue: "jobs".to_owned(), name: name.to_owned() };
         Raw::hello(broker.address).ask::<wire::ScheduleInfo>(Opcode::ScheduleInfo, &request, Opcode::ScheduleInfoResponse).next[0].at_ms
     };
@@ -222,8 +222,8 @@ fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_tim
     broker.restart();
     assert_eq!(delays(&broker), first);
 
-    contains_all(&fails(&broker, 1, &tick("create", &["--cron", "0,5 9 * * *", "--jitter", "6m"])), &["at most 5m"]);
-    done(&broker, &tick("create", &["--every", "1s", "--jitter", "1s", "--missed", "all"]));
+    contains_all(&fails(&broker, 1, &tick("create", &["--cron", "0,5 9 * * *", "--jitter", "6m", "--body", "x"])), &["at most 5m"]);
+    done(&broker, &tick("create", &["--every", "1s", "--jitter", "1s", "--missed", "all", "--body", "x"]));
     let delay = qwerq_core::schedule::Jitter::new(1_000, "jobs", "tick").delay_ms;
     until("two times have come", || stored(&broker).len() >= 2);
     let messages = stored(&broker);

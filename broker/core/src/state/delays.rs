@@ -29,12 +29,17 @@ impl State {
         Applied::Nothing
     }
 
-    /// Removes all delayed messages without visiting them, and returns how many. The caller removes all other messages of the queue.
+    /// Removes all delayed messages at once, and returns how many. The caller removes all other messages of the queue.
     pub(super) fn drop_all_delayed(&mut self, id: QueueId) -> u64 {
         let queue = self.queues.get_mut(&id).expect("the caller has found it");
         let (Some(first), count) = (queue.delayed.first(), queue.delayed.count()) else { return 0 };
         self.dirty.delayed_through.insert(id, DelayedKey { due: Millis::MAX, number: u64::MAX });
-        self.dirty.removed.entry((id, Space::Delayed)).or_default().insert(0..queue.next_delayed);
+        let mut numbers: Vec<_> = queue.delayed.iter().map(|(key, _)| key.number).collect();
+        numbers.sort_unstable();
+        let removed = self.dirty.removed.entry((id, Space::Delayed)).or_default();
+        for range in numbers.chunk_by(|number, next| number + 1 == *next) {
+            removed.insert(range[0]..range[0] + range.len() as u64);
+        }
         // Their memory is freed like that of a deleted queue.
         let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::default(), 0);
         (gone.delayed, gone.stored_lanes) = (std::mem::take(&mut queue.delayed), std::mem::take(&mut queue.stored_lanes));
