@@ -445,7 +445,8 @@ pub struct Settle {
     #[prost(string, tag = "8")]
     pub stack: ::prost::alloc::string::String,
     /// ACK of exactly one lease: what the handler returned. It may have no bytes. The message's record keeps it. A result above 64 KiB, or
-    /// one that breaks the contract's result type, makes the ACK a REJECT, and `refused` says why. Needs `0.1.1`.
+    /// one that breaks the contract's result type, makes a dead letter at once, and `refused` says why. So does an empty
+    /// result with a `reason`, which is for a result that the client cannot send. Needs `0.1.1`.
     #[prost(bytes = "bytes", optional, tag = "9")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
     /// With `result`: the fingerprint of the handler's contract version. Empty or unknown: the broker validates against the active version.
