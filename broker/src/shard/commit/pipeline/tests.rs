@@ -202,7 +202,6 @@ fn deliveries(frames: &[qwerq_proto::Frame]) -> Vec<wire::Delivered> {
 async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_next() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
-    stepped.shard.leader.pipeline.commits = Commits::Automatic;
     let mut syncs = Syncs::of(&mut stepped.shard);
     let turn = |stepped: &mut Stepped, number, payload: &str| {
         (stepped.shard.leader.pipeline.mean_commit, stepped.shard.leader.pipeline.is_slow) = (Duration::ZERO, false);
