@@ -42,5 +42,6 @@ fn python_follows_messages_to_their_end() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let broker = prepare("python", folder.path(), "test_results.py");
     check_types(&python, folder.path());
-    passes(Command::new(python).args(["-m", "pytest", "--quiet"]), folder.path(), &broker);
+    // The plugins of other tests take seconds to load.
+    passes(Command::new(python).args(["-m", "pytest", "--quiet"]).env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1"), folder.path(), &broker);
 }
