@@ -82,6 +82,8 @@ class Admin:
         rate: str | None = None,
         lane_max_in_flight: int | None = None,
         lane_rate: str | None = None,
+        burst: int | None = None,
+        lane_burst: int | None = None,
         keep_finished: Duration | None = None,
         keep_finished_bytes: int | None = None,
         find_by: str | None = None,
@@ -101,6 +103,8 @@ class Admin:
             rate=rate,
             lane_max_in_flight=lane_max_in_flight,
             lane_rate=lane_rate,
+            burst=burst,
+            lane_burst=lane_burst,
             keep_finished_ms=None if keep_finished is None else milliseconds(keep_finished),
             keep_finished_bytes=keep_finished_bytes,
             find_by=find_by,
@@ -108,9 +112,10 @@ class Admin:
         has_flow = any(value is not None for value in (lane_by, lane_max_messages, max_in_flight, rate, lane_max_in_flight, lane_rate))
         needs = "lanes and limits of deliveries" if has_flow else ""
         records = "records of finished messages" if any(value is not None for value in (keep_finished, keep_finished_bytes, find_by)) else ""
+        newer = "a burst" if burst or lane_burst else records
         message = QueueCreate(name, options)
         info = await self.ask(
-            opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True, flow_control=needs, needs_0_1_1=records
+            opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True, flow_control=needs, needs_0_1_1=newer
         )
         return _info(info)
 

@@ -39,6 +39,7 @@ def test_an_older_broker_is_sent_nothing_that_it_would_ignore(tmp_path: Path, ru
                 client.admin.create_queue("q", keep_finished=1),
                 client.admin.create_queue("q", keep_finished_bytes=1),
                 client.admin.create_queue("q", find_by="id"),
+                client.admin.create_queue("q", burst=5),
             ):
                 with pytest.raises(qwerq.RefusedError, match="unsupported: the broker is too old for"):
                     await call
