@@ -141,6 +141,24 @@ fn each_group_has_its_own_status() {
 }
 
 #[test]
+fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
+    let (_broker, mut raw) = start(keeping());
+    let id = publish(&mut raw, "q", plain());
+    // The other group keeps the message in the queue.
+    let [first, _] = ["a", "b"].map(|group| fetch(&mut raw, "q", group).remove(0));
+    raw.settle(Opcode::Reject, &first, because("no card"));
+    assert_eq!(in_group(&mut raw, &id, "a"), Ok("dead-letter".to_owned()));
+
+    let start_at = Some(wire::StartAt { at: Some(wire::start_at::At::Beginning(true)) });
+    let _: wire::Done = raw.ask(Opcode::Seek, &wire::GroupRequest { queue: "q".to_owned(), group: "a".to_owned(), start_at }, Opcode::Done);
+    assert_eq!(in_group(&mut raw, &id, "a"), Ok("waiting".to_owned()));
+    let again = fetch(&mut raw, "q", "a").remove(0);
+    raw.settle(Opcode::Ack, &again, with_result("done".into()));
+    let ended = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
+}
+
+#[test]
 fn of_several_messages_with_one_id_the_newest_counts_whichever_ends_last() {
     let (_broker, mut raw) = start(keeping());
     let twin = || wire::PublishItem { id: vec![7; 16].into(), ..plain() };

@@ -69,9 +69,10 @@ impl Admin<'_> {
             meter.count(hit.bytes);
         }
         // A redrive for another group makes a copy that this group has settled from the start. So an entry that says more goes first.
+        // After a seek a group has one position again. Then what has not ended goes first, and else the last ending.
         let newest = merged(entries)
             .into_iter()
-            .max_by_key(|entry| (!is_unexplained(entry), place_in_time(entry), entry.state != state::FINISHED, entry.record));
+            .max_by_key(|entry| (!is_unexplained(entry), place_in_time(entry), entry.outcome.is_empty(), entry.ended_at_ms, entry.record));
         let queue = queue_of(self.state(), &job.name)?;
         let sees_results = check_sees_results(self.who(job.requester)?, &queue.name);
         let entry = newest.unwrap_or_else(|| wire::Tracked { state: state::UNKNOWN.to_owned(), ..wire::Tracked::default() });
