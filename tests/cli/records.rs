@@ -127,6 +127,26 @@ fn not_found_says_how_far_back_the_records_reach_or_how_to_switch_them_on() {
 }
 
 #[test]
+fn a_queue_that_cannot_keep_records_is_not_told_to_switch_them_on() {
+    let broker = Broker::start(&[]);
+    for line in [
+        "queue create log --mode stream",
+        "queue create mails",
+        "group create mails -g sender",
+        "publish mails hello",
+        "message reject mails --seq 0 --reason bounced",
+    ] {
+        run(&broker, line);
+    }
+    for (queue, why) in [("log", "is a stream"), ("mails.dlq", "holds dead letters, and only")] {
+        let page = format!("/queues/{queue}?state=finished");
+        for said in [stderr(&broker.run(&["peek", queue, "--finished"])), broker.get(&page).1] {
+            assert!(said.contains(why) && !said.contains("--keep-finished 7d"), "{said}");
+        }
+    }
+}
+
+#[test]
 fn finished_messages_are_listed_searched_shown_and_explained() {
     let (broker, mut worker) = shop();
     let id = bill(&broker, &mut worker, &json!({"id": "a", "qty": 1}), &["tax is down"]);

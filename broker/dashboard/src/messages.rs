@@ -166,7 +166,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State,
         });
     }
     let may_cancel = visit.caller().who.may(Right::Publish, &head.name);
-    let advice = (state == State::Finished && listing.queue.records.is_none()).then(|| Findings::advice(&head.name));
+    let advice = (state == State::Finished && listing.queue.records.is_none()).then(|| Findings::advice_for(listing.queue));
     List { state, html: fragment(&Messages { head, state, may_cancel, advice, rows, progress, pager }), is_empty, renews }
 }
 

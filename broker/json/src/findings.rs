@@ -30,14 +30,23 @@ impl Findings {
         format!("`qwer-q queue update {queue} --keep-finished 7d` keeps a record of each message that finishes from now on")
     }
 
+    /// The same for a queue that may be a stream or hold dead letters. These refuse the option, so it says why they have no records.
+    #[must_use]
+    pub fn advice_for(queue: &wire::QueueInfo) -> String {
+        match queue.name.strip_suffix(name::DLQ_SUFFIX) {
+            Some(source) => format!("`{}` holds dead letters, and only `{source}` can keep records of them", queue.name),
+            None if is_stream(queue) => format!("`{}` is a stream, which keeps its messages after an ack", queue.name),
+            None => Findings::advice(&queue.name),
+        }
+    }
+
     /// Adds the reply of one queue.
     pub fn add(&mut self, queue: &wire::QueueInfo, found: wire::Found) {
-        let is_stream = queue.options.as_ref().is_some_and(|options| options.mode() == "stream");
         if !found.messages.is_empty() {
             self.notes.extend(found.notes);
         } else if found.records.is_some() {
             self.reaches.push(found.notes);
-        } else if !is_stream && !name::is_dlq(&queue.name) {
+        } else if !is_stream(queue) && !name::is_dlq(&queue.name) {
             self.without_records.push(queue.name.clone());
         }
         if found.more {
@@ -66,6 +75,10 @@ impl Findings {
         }
         (messages, notes)
     }
+}
+
+fn is_stream(queue: &wire::QueueInfo) -> bool {
+    queue.options.as_ref().is_some_and(|options| options.mode() == "stream")
 }
 
 fn no_records(queues: &[String]) -> Option<String> {

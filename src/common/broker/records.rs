@@ -34,7 +34,8 @@ impl RecordPages {
         list.max = u32::try_from(self.left).map_or(PAGE, |left| left.min(PAGE));
         let page = client.list_records(list).await.map_err(|error| super::failure(error, Some(&list.queue)))?;
         if page.info.is_none() {
-            note(format!("queue {} keeps no records of finished messages; {}", list.queue, Findings::advice(&list.queue)));
+            let queue = client.queue_info(&list.queue).await.map_err(|error| super::failure(error, Some(&list.queue)))?;
+            note(format!("queue {} keeps no records of finished messages; {}", list.queue, Findings::advice_for(&queue)));
         }
         if let Some(step) = &page.searched {
             self.report.step(step);
