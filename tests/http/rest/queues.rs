@@ -26,6 +26,20 @@ fn a_queue_is_made_looked_at_changed_emptied_and_deleted() {
 }
 
 #[test]
+fn a_purge_takes_its_choice_from_the_body_and_refuses_one_that_it_would_ignore() {
+    let broker = Broker::start(&[]);
+    let path = "/api/v1/queues/jobs/purge";
+    post(&broker, "/api/v1/queues/jobs/messages", &json!([{"payload_text": "a", "lane": "acme"}, {"payload_text": "b"}])).ok();
+    post(&broker, &format!("{path}?lane=acme"), &json!({})).problem(400, "invalid-argument");
+    post(&broker, path, &json!({"dry_run": true})).problem(400, "invalid-argument");
+    post(&broker, path, &json!({"lane": "acme", "where": ""})).problem(400, "invalid-expression");
+    assert_eq!(post(&broker, path, &json!({"lane": "acme", "dry_run": true})).ok(), json!({"purged": 1}));
+    assert_eq!(get(&broker, "/api/v1/queues/jobs").ok()["depth"], 2);
+    assert_eq!(post(&broker, path, &json!({"lane": "acme"})).ok(), json!({"purged": 1}));
+    assert_eq!(get(&broker, "/api/v1/queues/jobs").ok()["depth"], 1);
+}
+
+#[test]
 fn the_dead_letters_of_a_deleted_queue_stay_unless_they_are_meant_too() {
     let broker = Broker::start(&[]);
     let delete = |path: &str| ask(broker.http, "DELETE", path, &[], b"").status;

@@ -14,8 +14,10 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::HttpState;
-use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session, limit};
+use crate::extract::{JsonBody, Nothing, Path, Query, RawBody, Session, limit, parse};
 use crate::problem::Problem;
+
+use super::searched;
 
 /// The default number of queues on a page.
 const PAGE: usize = 100;
@@ -167,10 +169,9 @@ pub(crate) async fn delete(
 }
 
 /// Which messages a purge removes. Without `lane` and `where` it removes all.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PurgeQuery {
+pub(crate) struct PurgeChoice {
     /// Only the messages of this lane. Empty: the unnamed lane.
     lane: Option<String>,
     /// Only the messages whose payload matches this CEL expression.
@@ -182,24 +183,26 @@ pub(crate) struct PurgeQuery {
 
 /// Remove all or some messages of a queue
 ///
-/// Delayed and leased ones too; groups, options and contract stay.
+/// Delayed and leased ones too; groups, options and contract stay. An empty object means all of them.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name"), PurgeQuery),
-    request_body = Nothing,
+    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    request_body = PurgeChoice,
     responses((status = 200, description = "How many there were", body = Purged))
 )]
 pub(crate) async fn purge(
     Session(mut session): Session,
     Path(name): Path<String>,
-    Query(PurgeQuery { lane, filter, dry_run }): Query<PurgeQuery>,
-    NoBody: NoBody,
+    Query(_refused_unless_empty): Query<Nothing>,
+    RawBody(body): RawBody,
 ) -> Result<Json<Purged>, Problem> {
+    // The choice is in the body, which an older broker refuses. It would ignore a query, and remove all messages.
+    let PurgeChoice { lane, filter, dry_run } = if body.is_empty() { PurgeChoice::default() } else { parse(&body)? };
     let dry_run = dry_run.unwrap_or(false);
     if lane.is_none() && filter.is_none() && !dry_run {
         let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
         return Ok(Json(Purged { purged: purged.messages, searched: None }));
     }
-    let mut purge = wire::MessagesPurge { queue: name, lane, filter: filter.unwrap_or_default(), dry_run, cursor: None };
+    let mut purge = wire::MessagesPurge { queue: name, lane, filter: searched::filter(filter)?, dry_run, cursor: None };
     let mut sum = Purged { purged: 0, searched: None };
     loop {
         let step = session.ask(op::MessagesPurge, &purge).await?;
