@@ -40,6 +40,7 @@ impl Setting for QueueOption {
         }
         match self.field {
             Field::Text(field) => *field(options) = Some(word(self.kind, text)?),
+            Field::U32(field) if self.kind == ValueKind::CountOrNone && text == "none" => *field(options) = Some(0),
             Field::U32(field) => *field(options) = Some(count(text)?),
             Field::U64(field) => *field(options) = Some(number(self.kind, text)?),
         }
@@ -207,6 +208,9 @@ mod tests {
             ("max-in-flight", "5"),
             ("rate", "3/10s"),
             ("lane-rate", "none"),
+            ("burst", "20"),
+            ("burst", "none"),
+            ("lane-burst", "none"),
         ] {
             let options = set(flag, text).expect(flag);
             assert_eq!(shown(&options), [(flag.replace('-', "_"), text.to_owned())]);
@@ -232,6 +236,7 @@ mod tests {
             ("compatibility", "wire,,last"),
             ("visibility-timeout", "0"),
             ("max-deliveries", "0"),
+            ("max-deliveries", "none"),
             ("max-deliveries", "4294967296"),
             ("retry-backoff", "5m..1s"),
             ("retry-backoff", "..1s"),
