@@ -155,6 +155,21 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
 }
 
 #[test]
+fn a_group_that_is_added_later_ends_no_part_of_a_set_that_names_none() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    run(&broker, "queue create pages");
+    run(&broker, "group create render -q pages");
+    publish_set(&mut raw, 2, "");
+    run(&broker, "group create audit -q pages");
+    run(&broker, "consume pages -g audit -n 2");
+    run(&broker, "consume pages -g render -n 1 --reject broken");
+    assert_eq!(ended(&mut raw), (0, 1));
+    run(&broker, "consume pages -g render -n 1");
+    assert_eq!(tally(&mut raw), "2 1 1 0");
+}
+
+#[test]
 fn a_redriven_part_turns_from_failed_into_acknowledged_and_a_repeat_counts_once() {
     for options in ["--keep-finished 1h", "--dead-letter-queue failed", "--max-deliveries 1"] {
         let broker = Broker::start(&[]);

@@ -54,7 +54,7 @@ pub struct Part<Waiting = DelayedKey> {
 pub struct Set {
     /// The id of the waiting message.
     pub id: MessageId,
-    /// The group that ends a part. Empty: any.
+    /// The group that ends a part. Empty: the oldest group of the part's queue.
     pub group: Box<str>,
     tally: PartTally,
     ended: Vec<u8>,

@@ -43,12 +43,14 @@ impl State {
     pub(super) fn end_parts(&mut self, endings: &Endings, ending: &[usize]) {
         let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.ties.is_empty()) else { return };
         let group = endings.group.and_then(|group| queue.groups.get(&group)).map(|group| group.name.clone());
+        // A group that was added later must not end the parts of a set that names none.
+        let is_oldest = endings.group == queue.groups.keys().next().copied();
         let parts: Vec<Part> = ending.iter().filter_map(|at| queue.part_at(endings.seqs[*at])).collect();
         for part in parts {
             let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting)) else { continue };
             let Some(set) = &mut tie.set else { continue };
             // Without a group it has ended for all.
-            let counts = group.as_deref().is_none_or(|group| set.group.is_empty() || *set.group == *group);
+            let counts = group.as_deref().is_none_or(|group| if set.group.is_empty() { is_oldest } else { *set.group == *group });
             if counts && set.end(part.index, endings.outcome == Outcome::Acked) {
                 self.put_tie(part.queue, part.waiting, &tie);
             }
