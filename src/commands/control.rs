@@ -60,10 +60,15 @@ pub(super) async fn run(broker: &BrokerArgs, queue: &str, group: Option<&str>, l
     counts.iter().chain(&reply.notes).try_for_each(say)
 }
 
+/// Whether a broker lacks all of flow control. The errors about one node of a cluster, and about a burst, have their own words.
+fn is_about_flow_control(refusal: &qwerq_proto::wire::Error) -> bool {
+    refusal.detail("node").is_none() && !refusal.message.contains("a burst")
+}
+
 /// The failure of a request of flow control, with the group that may have been meant.
 pub(super) async fn failure(client: &Client, error: qwerq::Error, queue: &str, group: Option<&str>) -> Failure {
     match (error.code(), group) {
-        (Some(ErrorCode::Unsupported), _) if error.refusal().is_some_and(|refusal| refusal.detail("node").is_none()) => {
+        (Some(ErrorCode::Unsupported), _) if error.refusal().is_some_and(is_about_flow_control) => {
             Failure::failed("unsupported: this broker is too old for pauses, lanes, and options or filters of groups; nothing has changed")
                 .next_step("upgrade the broker")
         }

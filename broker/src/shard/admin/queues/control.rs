@@ -279,7 +279,8 @@ fn check_room(controls: &Controls, request: &wire::Control, now: Millis) -> Resu
     }
     let text = format!(
         "{} has {LANE_EXCEPTIONS_MAX} lanes with an exception or a pause, and cannot have more; remove one with `qwer-q lane resume` or \
-         `qwer-q lane update --max-in-flight inherit --rate inherit`, or limit all lanes with --lane-max-in-flight and --lane-rate",
+         `qwer-q lane update --max-in-flight inherit --rate inherit --burst inherit`, or limit all lanes with --lane-max-in-flight and \
+         --lane-rate",
         named(&request.queue, &request.group, None)
     );
     Err(ErrorCode::InvalidArgument.with(text).detail("limit", LANE_EXCEPTIONS_MAX))
