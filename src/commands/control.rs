@@ -61,7 +61,7 @@ pub(super) async fn run(broker: &BrokerArgs, queue: &str, group: Option<&str>, l
 }
 
 /// Whether a broker lacks all of flow control. The errors about one node of a cluster, and about a burst, have their own words.
-fn is_about_flow_control(refusal: &qwerq_proto::wire::Error) -> bool {
+fn is_about_flow_control(refusal: &qwerq::Refusal) -> bool {
     refusal.detail("node").is_none() && !refusal.message.contains("a burst")
 }
 
