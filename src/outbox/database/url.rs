@@ -101,13 +101,25 @@ impl Settings {
         if given.iter().any(|(name, value)| name != "password" && value.to_ascii_lowercase().contains("password=")) {
             return Err("has its password inside another part".to_owned());
         }
-        if let Some(ssl) = given.remove("ssl") {
+        if given.iter().any(|(name, value)| name != "password" && value.to_ascii_lowercase().contains("sslmode=")) {
+            return Err("has its sslmode inside another part; only the first parameter follows a ?, and the others an &".to_owned());
+        }
+        // libpq still takes this older way to ask for TLS, as a parameter and as a variable.
+        let older = |value: Option<String>| value.filter(|value| value != "0" && value != "false").map(|_| "require".to_owned());
+        let required = older(given.remove("requiressl"));
+        if let Some(ssl) = given.remove("ssl").or(required) {
             given.entry("sslmode".to_owned()).or_insert(ssl);
         }
         for (name, source) in VARIABLES {
             if let Some(value) = variable(source) {
                 given.entry(name.to_owned()).or_insert(value);
             }
+        }
+        if let Some(mode) = older(variable("PGREQUIRESSL")) {
+            given.entry("sslmode".to_owned()).or_insert(mode);
+        }
+        if given.remove("gssencmode").or_else(|| variable("PGGSSENCMODE")).is_some_and(|mode| mode == "require") {
+            return Err("is used with gssencmode=require, which is not supported; use sslmode=verify-full instead".to_owned());
         }
         let servers = servers(&mut given)?;
         let config = config(&mut given)?;
@@ -312,6 +324,25 @@ mod tests {
         ] {
             let why = read(text).unwrap_err();
             assert!(why.contains(part) && !why.contains("hunter2"), "{text}: {why}");
+        }
+    }
+
+    #[test]
+    fn no_way_to_require_encryption_allows_plain_text() {
+        for (query, variable, value, expected) in [
+            ("requiressl=1", "", "", Some(Mode::Require)),
+            ("requiressl=0", "", "", Some(Mode::Prefer)),
+            ("requiressl=1", "PGSSLMODE", "prefer", Some(Mode::Require)),
+            ("", "PGREQUIRESSL", "1", Some(Mode::Require)),
+            ("sslmode=verify-full", "PGREQUIRESSL", "1", Some(Mode::VerifyFull)),
+            ("gssencmode=disable", "PGGSSENCMODE", "require", Some(Mode::Prefer)),
+            ("gssencmode=require", "", "", None),
+            ("", "PGGSSENCMODE", "require", None),
+            ("pgbouncer=true?sslmode=verify-full", "", "", None),
+        ] {
+            let settings =
+                Settings::parse(&format!("postgres://u:p@db/shop?{query}"), &|name| (name == variable).then(|| value.to_owned()));
+            assert_eq!(settings.ok().map(|settings| settings.tls.mode), expected, "{query} {variable}");
         }
     }
 
