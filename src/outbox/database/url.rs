@@ -161,7 +161,10 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
     let mut given: Parameters = parts.into_iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').filter(|(name, _)| is_name(name)).ok_or("has a parameter that is not NAME=VALUE")?;
-        if login.is_empty() && value.contains('@') && !["user", "password"].contains(&name) {
+        // Elsewhere an @ may be the end of a password, whose pieces would be shown as a host and as the name of a parameter.
+        let is_free_text = ["application_name", "options", "host", "sslrootcert", "sslcert", "sslkey"].contains(&name);
+        let may_have_at = ["user", "password"].contains(&name) || (is_free_text && !login.is_empty());
+        if value.contains('@') && !may_have_at {
             return Err("has an @ in a parameter".to_owned());
         }
         given.insert(name.to_ascii_lowercase(), decoded(value));
@@ -299,6 +302,7 @@ mod tests {
             ("postgres://u@x:p@a/s?s#%41%zz+@db/shop?sslmode=disable&colour=red", "u@x p@a/s?s#A%zz+ db:5432 shop Disable colour"),
             ("postgres://u:p@[::1]:1,db,10.0.0.1:3/shop", "u p [::1]:1,db:5432,10.0.0.1:3 shop Prefer"),
             ("postgres://u:p@/shop?host=/cloudsql/a:b", "u p [/cloudsql/a:b]:5432 shop Prefer"),
+            ("postgres://u:p@db/shop?application_name=relay@eu", "u p db:5432 shop Prefer"),
             ("postgres://u:p@%2Ftmp:7/shop", "u p /tmp:7 shop Prefer"),
             ("host=a,b port = 7 user=u password='it\\'s ://' dbname=shop sslmode=allow", "u it's :// a:7,b:7 shop Allow"),
         ] {
@@ -314,6 +318,7 @@ mod tests {
             ("u:hunter2@db/shop", "neither a URL"),
             ("postgres://u:hunter2/shop", "port"),
             ("postgres://u:1?hunter2=x@db/shop", "an @"),
+            ("postgres://u:a@b?hunter2=x@db/shop", "an @"),
             ("postgres://u@db/shop&password=hunter2", "inside another part"),
             ("Host=db;Username=u;Password=hunter2", "inside another part"),
             ("host=db password='hunter2", "neither a URL"),
