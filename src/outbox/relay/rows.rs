@@ -63,8 +63,10 @@ pub(super) async fn look(database: &Database, after: Option<&str>, held: Option<
     let is_next = after.map_or_else(|| "true".to_owned(), |queue| format!("queue > {}", literal(queue)));
     let is_wanted = held.map_or_else(|| "true".to_owned(), |queue| format!("head.queue <> {}", literal(queue)));
     // Any plan but the index reads the whole backlog. Without `row_security` a policy causes an error, and hides nothing.
+    // Where serializable is the default, each poll would make PostgreSQL cancel writers that conflict with nothing else.
     let statements = format!(
-        "set local enable_seqscan = off; set local enable_bitmapscan = off; set local enable_sort = off; set local row_security = off;
+        "set transaction isolation level read committed;
+        set local enable_seqscan = off; set local enable_bitmapscan = off; set local enable_sort = off; set local row_security = off;
         select queue, {}, array_to_string(array(
             select concat_ws(' ', id, bytes, sent_as is not null) from {outbox}
             where queue = head.queue and id >= head.id and {is_wanted} order by id limit {BATCH_ROWS_MAX}

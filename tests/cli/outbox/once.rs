@@ -43,6 +43,25 @@ fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first
 }
 
 #[test]
+fn polls_make_no_serializable_writer_fail() {
+    let Some(scene) = Scene::new() else { return };
+    scene.postgres.sql("create table price (cents int); insert into price values (1)");
+    scene.postgres.sql("alter database shop set default_transaction_isolation = serializable");
+    let (relay, writer) = (scene.relay(), scene.session());
+    writer.run("begin; select cents from price");
+    scene.postgres.sql("update price set cents = 2");
+    let lease = || scene.postgres.sql("select until from qwerq_outbox_lease");
+    // The relay polls between two renewals.
+    for _ in 0..2 {
+        let before = lease();
+        relay.until("it renews its lease", || lease() != before);
+    }
+    writer.run(&format!("{} commit", insert("a", &["1"])));
+    scene.until_left(&relay, 0);
+    assert_numbers(&scene.texts("a"), 1);
+}
+
+#[test]
 fn a_row_that_was_published_and_not_deleted_is_stored_once_through_crashes_of_all_three() {
     let Some(mut scene) = Scene::with(&["--dedup-max-keys", "10"]) else { return };
     scene.postgres.sql(&format!("{KEEP_ROWS} {}", insert_numbers("a", 700)));
