@@ -44,6 +44,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
     assert_eq!(done(&broker, &words(update)), "group crm of orders is updated\n");
     let crm = group(&broker, "crm");
     let options = json!({"rate": "100/s", "max_in_flight": 0, "lane_rate": "none", "lane_max_in_flight": 0, "max_deliveries": 2,
+        "burst": 0, "lane_burst": 0,
         "retry_backoff_first_ms": 2_000, "retry_backoff_max_ms": 60_000, "visibility_timeout_ms": 30_000});
     assert_eq!(crm["options"], options);
     assert_eq!(crm["own_options"], json!(["max_deliveries", "retry_backoff_first_ms", "retry_backoff_max_ms", "max_in_flight", "rate"]));

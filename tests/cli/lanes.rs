@@ -75,7 +75,7 @@ fn an_exception_of_a_group_wins_over_one_for_all_groups() {
     }
     let lane = |group: &str| json_lines(&broker, &["lane", "list", "mails", "-g", group, "--json"]).remove(0);
     let (sender, audit) = (lane("sender"), lane("audit"));
-    assert_eq!((&sender["options"], &sender["paused"]), (&json!({"max_in_flight": 0, "rate": "9/s"}), &json!(true)));
+    assert_eq!((&sender["options"], &sender["paused"]), (&json!({"max_in_flight": 0, "rate": "9/s", "burst": 0}), &json!(true)));
     assert_eq!((&audit["options"]["max_in_flight"], &audit["own_options"]), (&json!(20), &json!(["max_in_flight"])));
     contains_all(&done(&broker, &words("lane list mails")), &["max_in_flight 20 (own), rate 9/s", "group sender has own limits"]);
     contains_all(&done(&broker, &words("lane resume -7 -q mails")), &["lane -7 of group sender of mails is still paused"]);

@@ -25,6 +25,7 @@ fn routes(broker: &Broker, headers: &[(&str, &str)]) -> Vec<(String, String)> {
             .replace("{file}", "api.js")
             .replace("{token}", "nobody")
             .replace("{seq}", "0")
+            .replace("{message}", "01KBCS6XTW0000000000000001")
             .replace("{id}", "2");
         assert!(!filled.contains('{'), "{path} has a parameter that this test knows no value for");
         for method in item.as_object().expect("operations").keys() {
