@@ -258,7 +258,7 @@ fn the_runtime_may_be_a_package() {
     let output = generate(&Request { language, ..request(&shop) }).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let text = |name: &str| output.files.iter().find(|file| file.path == Path::new(name)).expect("it is emitted").text.as_str();
     assert!(text("index.ts").contains("export * from \"qwerq\";"));
-    assert!(text("queues.ts").contains("import { connectClient, makeQueue, makeService } from \"qwerq\";"));
+    assert!(text("queues.ts").contains("import { connectClient, makeOutbox, makeQueue, makeService } from \"qwerq\";"));
     assert!(text("queues.ts").contains("// Runtime: the package qwerq >="));
     assert!(!output.files.iter().any(|file| file.path.starts_with("qwerq")), "it is no part of the output");
 }

@@ -37,7 +37,8 @@ impl Writer {
 
     fn options(&mut self, scope: Scope, is_stream: bool) {
         let is_free = |option: &&QueueOption| {
-            !(["mode", "lane_by", "schema_mode"].contains(&option.name) || is_stream && option.name.starts_with("lane_"))
+            let is_for_queues = option.name.starts_with("lane_") || option.name == "keep_finished_ms";
+            !(["mode", "lane_by", "schema_mode"].contains(&option.name) || is_stream && is_for_queues)
         };
         for (option, flag) in scope.options().filter(is_free).filter_map(|option| Some((option, option.flag?))) {
             let words: Vec<String> = option.kind.words().map(|word| format!("\"{word}\"")).collect();
@@ -102,6 +103,7 @@ impl Writer {
         }
         self.sometimes("tz", &["'utc'", "'Europe/Berlin'", "'asia/tokyo'"]);
         self.sometimes("missed", &["'last'", "'all'"]);
+        self.sometimes("jitter", &["0", "'10m'"]);
         self.sometimes("headers", &["{}", "{ b = '1', a = '' }"]);
         self.sometimes("key", &["''", "'k'"]);
         self.sometimes("ttl", &["0", "'5m'"]);
