@@ -214,10 +214,14 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
     }
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/pipeline/run.sh");
     // It starts a broker of its own, or uses one that the environment names.
-    let on_its_own = Command::new(&script).env("PATH", tool::path()).env_remove("QWERQ_BROKER").env_remove("QWERQ_AUTH_TOKEN").finish();
+    let on_its_own = cargo::without_package(Command::new(&script))
+        .env("PATH", tool::path())
+        .env_remove("QWERQ_BROKER")
+        .env_remove("QWERQ_AUTH_TOKEN")
+        .finish();
     let broker = Broker::protected(&[]);
     let rights = ["--contract", "orders", "--publish", "orders", "--consume", "orders", "--manage", "orders"];
-    let on_a_network = broker.service(&script, &rights).env("PATH", tool::path()).finish();
+    let on_a_network = cargo::without_package(broker.service(&script, &rights)).env("PATH", tool::path()).finish();
     for ran in [on_its_own, on_a_network] {
         assert!(ran.status.success(), "{ran:?}");
         let said: Vec<&str> = text(&ran.stdout).lines().collect();

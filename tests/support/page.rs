@@ -174,7 +174,7 @@ impl Drop for Running {
 /// A shell that finds this build's `qwer-q` and the broker. Pages name the default addresses; the broker of a test has others.
 fn shell(script: &str, broker: &Broker, folder: &Path) -> Command {
     let script = script.replace("localhost:9877", &broker.http.to_string());
-    let mut command = Command::new("sh");
+    let mut command = super::cargo::without_package(Command::new("sh"));
     command.args(["-euc", &script]).current_dir(folder).stdin(Stdio::null());
     broker.tell(&mut command);
     command.env("PATH", tool::path()).env("QWERQ_HEALTH_ADDRESS", broker.http.to_string());
