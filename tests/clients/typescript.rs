@@ -202,9 +202,9 @@ fn the_packed_runtime_works_in_an_empty_project() {
     // Code that another line of runtimes would fit does not compile.
     let queues = src.join("queues/queues.ts");
     let text = fs::read_to_string(&queues).expect("it was written");
-    fs::write(&queues, text.replace("ClientFor<\"0.1.0\">", "ClientFor<\"0.9.0\">")).expect("the folder is ours");
+    fs::write(&queues, text.replace("ClientFor<\"0.1.1\">", "ClientFor<\"0.9.0\">")).expect("the folder is ours");
     let said = try_compile(&modules, folder).expect_err("the runtime does not fit");
-    assert!(said.contains("Type '\"0.9.0\"' does not satisfy the constraint '\"0.1.0\"'"), "{said}");
+    assert!(said.contains("Type '\"0.9.0\"' does not satisfy the constraint 'GeneratedFor'"), "{said}");
 }
 
 #[test]
