@@ -70,7 +70,8 @@ fn all() -> Result<Vec<Fault>> {
         }
         ensure!(faults.len() > before, "no *.patch in {}", folder.display());
     }
-    faults.sort_by(|a, b| a.name.cmp(&b.name));
+    // Folder by folder: after each fault of the core, the broker would be compiled again.
+    faults.sort_by(|a, b| a.patch.cmp(&b.patch));
     Ok(faults)
 }
 
