@@ -62,13 +62,12 @@ fn a_build_script_generates_what_its_crate_uses() {
 fn make_crate(user: &Path) {
     let codegen = Path::new(env!("CARGO_MANIFEST_DIR"));
     let workspace = codegen.parent().expect("the crate is in the workspace");
-    // The workspace's own lockfile and profile, so that what is built already is used again.
+    // The workspace's own lockfile, so that the versions are those that are downloaded already.
     fs::copy(workspace.join("Cargo.lock"), user.join("Cargo.lock")).expect("the lockfile is committed");
     let runtime = workspace.join("sdk-templates/rust/runtime");
     let manifest = format!(
         "[package]\nname = \"build-script-user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\nqwerq = {{ path = {runtime:?} }}\n\n\
-         [build-dependencies]\nqwerq-codegen = {{ path = {codegen:?} }}\n\n[workspace]\n\n[profile.dev]\ndebug = \"line-tables-only\"\n\n\
-         [profile.dev.package.\"*\"]\ndebug = false\n"
+         [build-dependencies]\nqwerq-codegen = {{ path = {codegen:?} }}\n\n[workspace]\n\n[profile.dev]\ndebug = false\n"
     );
     fs::write(user.join("Cargo.toml"), manifest).expect("write");
     fs::write(user.join("build.rs"), BUILD).expect("write");
@@ -86,7 +85,8 @@ fn written(user: &Path) -> Vec<SystemTime> {
 }
 
 fn cargo_run(user: &Path) -> Output {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
+    // No other test builds here. In a shared folder another test's cargo can make a dependency stale between two runs of this one.
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("build-script");
     cargo::command()
         .args(["run", "--color", "never"])
         .current_dir(user)
