@@ -2130,7 +2130,7 @@ pub struct Tracked {
     /// The contract version that the result was validated against. 0: none.
     #[prost(uint32, tag = "14")]
     pub result_version: u32,
-    /// The progress that its handler reported last, 0 to 100. Absent: it is not in flight, or this attempt has reported none.
+    /// 0 to 100: what its running handler reported last, or how many of the parts that it waits for have ended. Absent: neither.
     #[prost(uint32, optional, tag = "15")]
     pub percent: ::core::option::Option<u32>,
     /// The text of that report.

@@ -29,6 +29,11 @@ fn lines_are_numbered_parts_and_show_says_how_many_have_ended() {
     run(&broker, "consume pages -n 2");
     run(&broker, "consume pages -n 1 --reject broken");
     contains_all(&run(&broker, "message show reports --delay-key 2026/05"), &["3 of 4 parts have ended, 1 of them failed"]);
+    let id = json_lines(&broker, &words("peek reports --delayed"))[0]["id"].as_str().expect("an id").to_owned();
+    contains_all(&run(&broker, &format!("find {id}")), &["at most: 3 of 4 parts have ended, 1 of them failed"]);
+    let status = broker.get(&format!("/api/v1/queues/reports/messages/{id}/status")).1;
+    let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
+    assert_eq!(status["progress"], serde_json::json!({"percent": 75, "text": "3 of 4 parts have ended, 1 of them failed"}));
     contains_all(&run(&broker, "message list reports --state delayed"), &["PARTS ENDED", "3 of 4"]);
     let listed = json_lines(&broker, &words("peek reports --delayed"));
     assert_eq!(listed[0]["parts"], serde_json::json!({"count": 4, "acknowledged": 2, "failed": 1, "missing": 1}));

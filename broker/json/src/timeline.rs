@@ -36,6 +36,9 @@ impl Event {
         let wire::Tracked { attempt, consumer, .. } = tracked;
         let (at_ms, text) = match tracked.state.as_str() {
             state::FINISHED | state::DEAD_LETTER => return ending(tracked),
+            state::DELAYED if tracked.percent.is_some() => {
+                (tracked.due_at_ms, format!("delayed until this time at most: {}", tracked.progress_text))
+            }
             state::DELAYED => (tracked.due_at_ms, "delayed until this time".to_owned()),
             state::IN_FLIGHT => {
                 let progress = Progress::new(tracked.percent, tracked.progress_text.clone());

@@ -51,7 +51,7 @@ pub struct TrackedMessage {
     pub reason: Option<String>,
     /// The error that ended it, or else that of its last failed attempt.
     pub error: Option<String>,
-    /// What its handler has reported last.
+    /// What its handler has reported last, or how many of the parts that it waits for have ended.
     pub progress: Option<Progress>,
     /// The result of its ack.
     pub result: Option<Payload>,
@@ -170,7 +170,7 @@ pub struct MessageStatus {
     pub group: Option<String>,
     /// The attempt that runs, or else the next one. Once the message has ended: how many it has had.
     pub attempt: u32,
-    /// What its handler has reported last.
+    /// What its handler has reported last, or how many of the parts that it waits for have ended.
     pub progress: Option<Progress>,
     /// The result of its ack.
     pub result: Option<Payload>,

@@ -7,7 +7,7 @@ use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::Mode;
 use qwerq_core::record::PAYLOAD_BYTES_MAX;
-use qwerq_core::{Group, Millis, Queue, QueueId, Seq};
+use qwerq_core::{Group, Millis, Queue, QueueId, Seq, Set};
 use qwerq_proto::tracked::{outcome, state};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
@@ -41,7 +41,9 @@ impl Admin<'_> {
         Ok(match hit.place {
             Place::Delayed(key) => {
                 let due_at_ms = Some(self.clock().wall_at(key.due));
-                vec![wire::Tracked { state: state::DELAYED.to_owned(), attempt: 1, due_at_ms, ..entry }]
+                let set = queue.ties().get(key).and_then(|tie| tie.set);
+                let (percent, progress_text) = set.map(|set| progress_of(&set)).unwrap_or_default();
+                vec![wire::Tracked { state: state::DELAYED.to_owned(), attempt: 1, due_at_ms, percent, progress_text, ..entry }]
             }
             Place::Stored(Shelf::Queue, _, seq) => self.in_groups(queue, seq, entry, groups),
             Place::Stored(Shelf::NamedDeadLetters | Shelf::OwnDeadLetters, holder, _) => {
@@ -84,6 +86,13 @@ impl Admin<'_> {
             ..entry
         }
     }
+}
+
+/// The progress of a message that waits for parts, as a percentage and a text.
+fn progress_of(set: &Set) -> (Option<u32>, String) {
+    let tally = set.tally();
+    let parts = wire::Parts { count: tally.count, ended: Bytes::copy_from_slice(set.ended()), group: String::new() };
+    (((tally.count - tally.missing()) * 100).checked_div(tally.count), parts.summary())
 }
 
 /// An entry that has only its message.
