@@ -183,7 +183,7 @@ fn the_monitoring_finds_its_files_and_the_broker() {
 
 #[test]
 fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_check() {
-    let Some(project) = project(&["examples/outbox/compose.yaml"]) else { return };
+    let Some(project) = project(&["examples/shop/compose.yaml"]) else { return };
     let services = &project["services"];
     let (postgres, broker, relay) = (&services["postgres"], &services["qwer-q"], &services["relay"]);
     let files = [postgres, broker].map(|service| values(service, "volumes", "source")).concat();

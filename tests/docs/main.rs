@@ -8,14 +8,14 @@ mod compose;
 mod consistency;
 // The services of `examples/`, and their generated code.
 mod examples;
-// The shop with an outbox.
-mod outbox;
 // README, quickstart and the examples that are made of commands.
 mod pages;
 // Runs the pods of the chart without Kubernetes.
 mod pods;
 // The program of clustering.md that uses two clusters.
 mod several_clusters;
+// The shop in three languages, with PostgreSQL.
+mod shop;
 // The unit for systemd, and the notices of the broker.
 mod systemd;
 

@@ -7,7 +7,7 @@ use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{done, stderr, stdout};
 use crate::support::conversation;
-use crate::support::examples::{broker_with_contract, folder, generate, register_reports, with_service, with_shop, with_stream};
+use crate::support::examples::{broker_with_contract, folder, generate, with_service, with_shop, with_stream};
 use crate::support::project::NOBODY;
 
 const NEXT: &str = "run `cargo xtask bless` and read the diff";
@@ -53,13 +53,10 @@ fn the_code_and_locks_of_the_examples_are_current() {
     check(&with_service(Broker::start), "pricing", WITH_CODE);
     check(&with_stream(Broker::start), "replay", WITH_CODE);
     check(&with_shop(Broker::start), "shop-services", "qwerq.lock is up to date\n");
-    for example in ["orders-go", "orders-python"] {
+    for example in ["orders-go", "orders-python", "orders-typescript"] {
         check_lock(&broker_with_contract(), example);
     }
-    check_lock(&Broker::start(&["--apply", folder("outbox").join("qwerq.toml").to_str().expect("a path in UTF-8")]), "outbox");
-    let broker = broker_with_contract();
-    register_reports(&broker);
-    check_lock(&broker, "orders-typescript");
+    check_lock(&Broker::start(&["--apply", folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8")]), "shop");
 }
 
 #[test]

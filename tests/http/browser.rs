@@ -10,7 +10,6 @@ use std::sync::Arc;
 use crate::support::broker::Broker;
 use crate::support::browser;
 use crate::support::child::Finish;
-use crate::support::{examples, node};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -69,16 +68,6 @@ fn answer(stream: TcpStream, script: &str) {
     let head = format!("HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", body.len());
     // A page that was left meanwhile does not read it.
     let _ = stream.get_mut().write_all([head.as_bytes(), body.as_bytes()].concat().as_slice());
-}
-
-#[test]
-fn the_page_of_the_example_shows_progress_and_the_result() {
-    let Some(modules) = node::node_modules().filter(|_| browser::is_ready()) else { return };
-    let (broker, project) = (Broker::start(&[]), node::project(&modules));
-    examples::register_reports(&broker);
-    examples::generate("orders-typescript", project.path());
-    node::compile(&modules, project.path());
-    browser::run(&broker, "report.test.js", "", &[("QWERQ_EXAMPLE", project.path().to_str().expect("a path in UTF-8"))]);
 }
 
 #[test]

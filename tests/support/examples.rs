@@ -58,11 +58,11 @@ pub(crate) fn register(broker: &Broker, protos: &Path) {
     register_file(broker, protos, "shop/v1/order.proto", &["-q", "orders", "-m", "shop.v1.Order"]);
 }
 
-/// Adds the queue `reports` of `orders-typescript`, which keeps records and whose contract has a result.
+/// Adds the queue `reports` of the clients' pages, which keeps records and whose contract has a result.
 pub(crate) fn register_reports(broker: &Broker) {
     done(broker, &["queue", "create", "reports", "--keep-finished", "1d"]);
     let contract = ["-q", "reports", "-m", "shop.v1.ReportRequest", "--result", "shop.v1.Report"];
-    register_file(broker, &folder("orders-typescript").join("proto"), "shop/v1/report.proto", &contract);
+    register_file(broker, &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/reports"), "shop/v1/report.proto", &contract);
 }
 
 /// A broker that has a contract for each rpc of the service of `pricing`.

@@ -41,6 +41,11 @@ impl Postgres {
         Some(postgres)
     }
 
+    /// Whether its programs are there. If not, the test is skipped.
+    pub(crate) fn is_installed() -> bool {
+        program("initdb").is_some()
+    }
+
     /// Starts one without tables.
     pub(crate) fn empty() -> Option<Postgres> {
         let programs = program("initdb")?.parent().expect("a program is in a folder").to_owned();

@@ -104,7 +104,7 @@ pub(crate) const AREAS: &[Area] = &[
         name: "docs",
         crates: &["example-orders", "example-pricing", "example-replay", "example-shop-consumer", "example-shop-publisher", "xtask"],
         broker_tests: &["layers"],
-        needs: &[PYTHON, TYPESCRIPT, DRIVERS, KUBERNETES, TWINE],
+        needs: &[PYTHON, TYPESCRIPT, BROWSER, DRIVERS, KUBERNETES, TWINE],
         ..NOTHING
     },
 ];

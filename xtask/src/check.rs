@@ -20,10 +20,12 @@ pub(crate) fn run() -> Result<()> {
         Step::cargo("lints", &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
         go::vet(),
         go::vet_otel(),
-        go::lint_workflows(),
+        go::lint_workflows("workflows", &[]),
+        go::lint_workflows("shop workflow", &["examples/shop/.github/workflows/ci.yml"]),
         // Advisories are left out: they need a database from the network, and change without a commit.
         Step::new("dependencies", &deny.to_string_lossy(), &["--log-level", "error", "check", "licenses", "bans", "sources"]),
     ];
     steps.extend(python_client::checks());
+    steps.extend(python_client::example_checks());
     run_all(steps)
 }

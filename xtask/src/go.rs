@@ -29,6 +29,8 @@ pub(crate) fn otel_tests() -> Step {
 }
 
 /// What `actionlint` finds wrong with the workflows that GitHub runs, by itself: not every machine has the tools that it would call.
-pub(crate) fn lint_workflows() -> Step {
-    Step::new("workflows", "go", &["run", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.11", "-shellcheck=", "-pyflakes="])
+/// Without `files` it reads those of this repository.
+pub(crate) fn lint_workflows(name: &str, files: &[&str]) -> Step {
+    let command = ["run", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.11", "-shellcheck=", "-pyflakes="];
+    Step::new(name, "go", &[&command, files].concat())
 }

@@ -20,6 +20,12 @@ pub(crate) fn checks() -> [Step; 4] {
     ]
 }
 
+/// What ruff finds wrong with the mailer of the example shop. The shop's test runs mypy, which needs the generated code.
+pub(crate) fn example_checks() -> [Step; 2] {
+    [step("shop format", "ruff", &["format", "--check"]), step("shop lints", "ruff", &["check"])]
+        .map(|step| step.directory(&root().join("examples/shop/mailer")))
+}
+
 /// Its tests.
 pub(crate) fn tests() -> Step {
     step("python client", "pytest", &["--quiet"])

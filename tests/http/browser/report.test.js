@@ -1,45 +1,63 @@
-// The page of examples/orders-typescript, with its web server and its reporter. Run by tests/http/browser.rs, which compiles the example.
+// The page of examples/shop, with its web server and its backend. Run by tests/docs/shop.rs, which builds the example and starts PostgreSQL.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 
 import { axeViolations, newPage, screenshot } from "./harness.js";
 
+const shop = process.env.QWERQ_EXAMPLE;
+const pg = createRequire(`${shop}/web/`)("pg");
+
 /** Starts a service, which ends with the test, and waits for its first line. */
-async function start(t, name, argument) {
-  const child = spawn(process.execPath, [`build/${name}.js`, argument], { cwd: process.env.QWERQ_EXAMPLE, stdio: ["ignore", "pipe", "inherit"] });
+async function start(t, program, ...words) {
+  const child = spawn(program, words, { cwd: shop, env: { ...process.env, PORT: "0" }, stdio: ["ignore", "pipe", "inherit"] });
   t.after(() => child.kill("SIGKILL"));
   for await (const line of createInterface(child.stdout)) return { child, line };
-  assert.fail(`${name} has ended without a word`);
+  assert.fail(`${program} has ended without a word`);
 }
 
-test("a_page_follows_a_report_through_a_reload_and_a_crash_of_its_reporter", async (t) => {
+test("a_page_follows_a_report_through_a_reload_and_a_crash_of_its_backend", async (t) => {
+  const db = new pg.Client(process.env.DATABASE_URL);
+  await db.connect();
+  t.after(() => db.end());
+  // The parts from 40 on wait for the lock.
+  await db.query(`
+    insert into orders select id, 'acme', 'ada@example.com', 990, '2026-03-31' from generate_series(1001, 1496) as id;
+    create function hold() returns trigger language plpgsql as 'begin perform pg_advisory_xact_lock_shared(1); return new; end';
+    create trigger hold before insert on report_parts for each row when (new.index >= 40) execute function hold();
+    select pg_advisory_lock(1)`);
+
   const { page } = await newPage(t, { width: 640, height: 360 });
-  const { line } = await start(t, "web", "0");
+  const { line } = await start(t, process.execPath, "web/build/server.js");
   const shows = async (text, percent) => {
     await page.getByRole("status").filter({ hasText: text }).waitFor();
     assert.equal(await page.getByRole("progressbar").evaluate((bar) => bar.value), percent);
   };
+  const ask = async (day) => {
+    await page.getByLabel("Day").fill(day);
+    await page.getByRole("button").click();
+  };
   await page.goto(line.replace("open ", ""));
-  await page.getByRole("button").click();
-  await shows("Waiting for a reporter", 0);
+  await shows("No report: none has run yet", 0);
+  await ask("2026-03-31");
+  await shows("Waiting for the backend", 0);
 
-  // This one stays at its first day.
-  const slow = await start(t, "reporter", "3600000");
-  await shows("day 1 of 31", 3);
+  const held = await start(t, "backend/build/backend");
+  await shows("40 of 100 parts have ended", 40);
   await page.reload();
-  await shows("day 1 of 31", 3);
+  await shows("40 of 100 parts have ended", 40);
   await screenshot(page, "report-progress");
 
-  slow.child.kill("SIGKILL");
-  await start(t, "reporter", "0");
-  await shows("496 orders, 4910.40 € in all", 100);
+  held.child.kill("SIGKILL");
+  await db.query("select pg_advisory_unlock(1)");
+  await start(t, "backend/build/backend");
+  await shows("2026-03-31: 496 orders, 4910.40 € in all", 100);
   await screenshot(page, "report-result");
   assert.deepEqual(await axeViolations(page), []);
 
-  await page.getByLabel("Month").fill("<b>May</b>");
-  await page.getByRole("button").click();
-  await shows('No report: "<b>May</b>" is no month', 0);
+  await ask("<b>May</b>");
+  await shows('No report: "<b>May</b>" is no day', 0);
 });

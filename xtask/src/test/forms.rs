@@ -71,7 +71,7 @@ const SLOW: &[(Slow, &[&str])] = &[
     ),
     (Slow::Packages, &["clients::go_module::", "clients::rust_crate::", "clients::typescript::the_packed_runtime_"]),
     (Slow::WebServer, &["clients::python_web::"]),
-    (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::outbox::"]),
+    (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
     (Slow::Sdk, &["sqs::sdks::"]),
     (Slow::Shipping, &["docs::chart::", "docs::several_clusters::", "docs::systemd::", "xtask::release::publish::tests::a_release_"]),
     (

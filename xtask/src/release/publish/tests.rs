@@ -272,7 +272,7 @@ fn a_release_goes_on_after_the_tags_of_go_were_pushed_by_hand() {
 #[test]
 fn a_release_has_a_workflow_that_actionlint_accepts_and_that_needs_no_stored_token() {
     if are_installed(&["go"]) {
-        assert_eq!(go::lint_workflows().run().unwrap(), Outcome::Passed);
+        assert_eq!(go::lint_workflows("workflows", &[]).run().unwrap(), Outcome::Passed);
         assert!(!fs::read_to_string(root().join(".github/workflows/release.yml")).unwrap().contains("secrets."));
     }
 }

@@ -1,4 +1,4 @@
-# docker compose up: PostgreSQL with the tables, a broker with the queue, and the relay between them. The image is built first, which takes
+# docker compose up: PostgreSQL with the tables, a broker with the queues, and the relay between them. The image is built first, which takes
 # some minutes. The password is for this example only, so the ports are open to this machine only.
 services:
   postgres:
@@ -9,7 +9,7 @@ services:
       POSTGRES_USER: shop
       POSTGRES_PASSWORD: shop
     volumes:
-      - ./orders.sql:/docker-entrypoint-initdb.d/1-orders.sql:ro
+      - ./tables.sql:/docker-entrypoint-initdb.d/1-shop.sql:ro
       # This is what `qwer-q outbox sql` prints. Make it one of your own migrations.
       - ../../src/outbox/tables.sql:/docker-entrypoint-initdb.d/2-outbox.sql:ro
       - postgres-data:/var/lib/postgresql/data
@@ -28,7 +28,7 @@ services:
       - "127.0.0.1:9877:9877"
     volumes:
       - ./qwerq.toml:/shop/qwerq.toml:ro
-      - ./order.proto:/shop/order.proto:ro
+      - ./shop.proto:/shop/shop.proto:ro
       - qwer-q-data:/data
   relay:
     image: qwer-q

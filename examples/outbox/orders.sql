@@ -1,1 +1,0 @@
-create table orders (id text primary key, total_cents bigint not null);

@@ -1,0 +1,23 @@
+# The shop's CI, for a repository that has this folder as its root.
+on:
+  pull_request:
+  push:
+    branches: [main]
+concurrency: ${{ github.ref }}
+jobs:
+  shop:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 2
+      - run: cargo install --locked --git https://github.com/jonas/qwer-q qwer-q
+      - run: qwer-q gen --locked
+      - run: ./run.sh test
+      - if: github.event_name == 'pull_request'
+        run: qwer-q contract breaking --against HEAD^ --annotations github
+      - if: github.event_name == 'push'
+        env:
+          QWERQ_BROKER: ${{ vars.QWERQ_BROKER }}
+          QWERQ_AUTH_TOKEN: ${{ secrets.QWERQ_AUTH_TOKEN }}
+        run: qwer-q apply
