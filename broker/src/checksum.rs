@@ -1,4 +1,4 @@
-//! Locates a single flipped bit from a wrong CRC-32C.
+//! Arithmetic of CRC-32C: joins two checksums, and locates a single flipped bit from a wrong one.
 //!
 //! The CRC is linear: a flipped bit changes it by a value that depends on the bit's distance from the end alone. Two bits of data as long as
 //! ours never change it alike, so one flipped bit can be put right. Worse damage looks like one flipped bit with a chance of one in 500
@@ -9,6 +9,41 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 /// Longest data in which a bit is looked for.
 const BYTES_MAX: usize = 4 << 20;
+
+/// Longest data whose checksum can be [`joined`] to another one.
+const JOINED_BYTES_MAX: usize = 4 << 10;
+
+/// What a checksum is multiplied by when so many bytes follow: x to the power of their bits. The highest bit stands for 1.
+static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
+    let mut powers = [1 << 31; JOINED_BYTES_MAX + 1];
+    let (mut bit, mut power) = (1, 1_u32 << 31);
+    while bit <= JOINED_BYTES_MAX * 8 {
+        power = if power & 1 == 1 { power >> 1 ^ POLYNOMIAL } else { power >> 1 };
+        if bit % 8 == 0 {
+            powers[bit / 8] = power;
+        }
+        bit += 1;
+    }
+    powers
+};
+
+/// The checksum of two pieces in a row, from their own checksums and the length of the second. `None`: that piece is too long.
+/// `crc32c::crc32c_combine` does the same, but takes longer than reading the data.
+#[must_use]
+pub(crate) fn joined(first: u32, second: u32, second_bytes: usize) -> Option<u32> {
+    POWERS.get(second_bytes).map(|power| product(first, *power) ^ second)
+}
+
+/// The product of two polynomials, modulo that of the CRC.
+fn product(left: u32, right: u32) -> u32 {
+    // An integer product of every fourth bit leaves room for its carries, which are masked away.
+    const BITS: u64 = 0x1111_1111_1111_1111;
+    let parts = |value: u32| [0, 1, 2, 3].map(|at| u64::from(value) & BITS << at);
+    let (left, right) = (parts(left), parts(right));
+    let column = |at: usize| (0..4).fold(0, |sum, one| sum ^ (left[one] * right[(at + 4 - one) % 4])) & BITS << at;
+    let [a, b, c, d, reduced @ ..] = ((column(0) | column(1) | column(2) | column(3)) << 1).to_le_bytes();
+    u32::from_le_bytes(reduced) ^ !crc32c::crc32c_append(!0, &[a, b, c, d])
+}
 
 /// A bit that was flipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +98,18 @@ fn retreat(change: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn joined_checksums_are_the_checksum_of_the_joined_data() {
+        let data: Vec<u8> = (0..5_000_u32).map(|at| (at * at * 31).to_le_bytes()[1]).collect();
+        for bytes in 0..=JOINED_BYTES_MAX {
+            let whole = &data[..bytes + bytes % 23];
+            let (first, second) = whole.split_at(bytes % 23);
+            assert_eq!(joined(crc32c::crc32c(first), crc32c::crc32c(second), bytes), Some(crc32c::crc32c(whole)), "{bytes} bytes");
+        }
+        assert_eq!(joined(!0, 0, JOINED_BYTES_MAX), Some(crc32c::crc32c_combine(!0, 0, JOINED_BYTES_MAX)));
+        assert_eq!(joined(1, 2, JOINED_BYTES_MAX + 1), None);
+    }
 
     #[test]
     fn every_flipped_bit_is_found() {

@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 
 use super::{Location, MessageKey, StoreError};
-use crate::checksum::corrected;
+use crate::checksum::{corrected, joined};
 
 /// Size at which a block is closed: eight pages of 4 KiB less LMDB's page header, so that the
 /// pages of a full block have no slack.
@@ -85,7 +85,16 @@ impl BlockBuilder {
         self.push_with(key, payload, checksum(key, payload));
     }
 
-    /// Adds a message that stays in the journal, see [`fits_location`](Self::fits_place).
+    /// The same for a payload that was read from the journal. It keeps the checksum that it was written with, so it need not be checked
+    /// here: damage is found, and one flipped bit is corrected, when the message is read.
+    pub(super) fn push_unchecked(&mut self, key: MessageKey, payload: &[u8], crc: u32) {
+        let of_key = checksum(key, &[]);
+        // The CRC is linear, so a payload's own difference from its checksum carries over.
+        let of_long = || checksum(key, payload) ^ crc32c::crc32c(payload) ^ crc;
+        self.push_with(key, payload, joined(of_key, crc, payload.len()).unwrap_or_else(of_long));
+    }
+
+    /// Adds a message that stays in the journal, see [`fits_location`](Self::fits_location).
     pub(super) fn push_location(&mut self, key: MessageKey, location: Location) {
         self.push_as(true, key, &location.to_bytes());
     }

@@ -180,12 +180,7 @@ impl<'a> BlockWriter<'a> {
                     if !self.block.fits(key, payload.len()) {
                         txn = self.close_block(txn, payloads)?;
                     }
-                    if let Some(payload) = location.sound(payload) {
-                        self.block.push(key, &payload);
-                    } else {
-                        tracing::error!(message = %key, ?location, "A MESSAGE WAS DAMAGED IN THE JOURNAL; it will not be delivered");
-                        self.block.push_damaged(key, payload);
-                    }
+                    self.block.push_unchecked(key, payload, location.crc);
                     self.done.messages += 1;
                 }
                 key.number += 1;
