@@ -207,11 +207,17 @@ impl Shard {
     }
 
     /// Takes the next command. With `may_wait` it waits for one until the next timer is due.
-    fn receive(&self, may_wait: bool) -> Option<Command> {
-        match may_wait.then(|| self.next_timeout()) {
+    fn receive(&mut self, may_wait: bool) -> Option<Command> {
+        let arrived = self.commands.try_recv().ok();
+        let has_waited = arrived.is_none();
+        let command = arrived.or_else(|| match may_wait.then(|| self.next_timeout()) {
             Some(Timeout::Idle(timeout)) => runtime::receive(&self.commands, timeout),
-            Some(Timeout::Busy) | None => self.commands.try_recv().ok(),
+            Some(Timeout::Busy) | None => None,
+        })?;
+        if command.session().is_some() {
+            self.leader.pipeline.note_request(has_waited);
         }
+        Some(command)
     }
 
     /// Takes what else has arrived. Returns whether it may have left some for the next turn.

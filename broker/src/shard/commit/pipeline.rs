@@ -39,6 +39,12 @@ const IN_FLIGHT_FAST_MAX: usize = 2;
 /// than the work that the shard could do meanwhile.
 const WORK_MIN: u64 = 16;
 
+/// The same while all clients wait for each commit, so that the shard would have nothing to do meanwhile.
+const WORK_MIN_IN_LOCKSTEP: u64 = 256;
+
+/// So many turns in a row that began on an idle broker show that.
+const LOCKSTEP_TURNS: u32 = 4;
+
 /// Bytes of a batch that count as one more message.
 const WORK_BYTES: usize = 4 << 10;
 
@@ -78,6 +84,8 @@ pub(in crate::shard) struct Pipeline {
     mean_commit: Duration,
     /// Whether commits count as slow, so that all of them overlap.
     is_slow: bool,
+    /// Turns in a row whose first request came when nothing else was left to do.
+    idle_turns: u32,
     /// A test may force one way.
     commits: Commits,
     /// The last turn ended its batch before it had taken all that may have arrived.
@@ -156,6 +164,7 @@ impl Pipeline {
             syncers: None,
             mean_commit: Duration::ZERO,
             is_slow,
+            idle_turns: 0,
             commits,
             was_cut_short: false,
         }
@@ -163,7 +172,13 @@ impl Pipeline {
 
     /// Whether a batch with so many messages and settlements is worth a thread switch.
     fn is_worth_a_thread(&self, work: u64) -> bool {
-        self.commits == Commits::Automatic && (work >= WORK_MIN || !self.is_empty())
+        let least = if self.idle_turns >= LOCKSTEP_TURNS { WORK_MIN_IN_LOCKSTEP } else { WORK_MIN };
+        self.commits == Commits::Automatic && (work >= least || !self.is_empty())
+    }
+
+    /// Records the first request of a turn, and whether the shard has waited for it.
+    pub(in crate::shard) fn note_request(&mut self, has_waited: bool) {
+        self.idle_turns = if has_waited && self.is_empty() { self.idle_turns.saturating_add(1) } else { 0 };
     }
 
     /// Whether the next batch must wait for the oldest one.

@@ -219,6 +219,18 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     assert_eq!(requests(&heard(&stepped).await), [Some(2), Some(3)]);
 }
 
+#[test]
+fn a_batch_of_a_client_that_waits_for_each_commit_changes_no_thread() {
+    let mut pipeline = Pipeline::new(Commits::Automatic);
+    for _ in 0..LOCKSTEP_TURNS {
+        assert!(pipeline.is_worth_a_thread(WORK_MIN));
+        pipeline.note_request(true);
+    }
+    assert!(!pipeline.is_worth_a_thread(WORK_MIN) && pipeline.is_worth_a_thread(WORK_MIN_IN_LOCKSTEP));
+    pipeline.note_request(false);
+    assert!(pipeline.is_worth_a_thread(WORK_MIN), "a request has arrived during a commit");
+}
+
 #[tokio::test]
 async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_the_disk() {
     let data = tempfile::tempdir().expect("a folder");
