@@ -84,3 +84,32 @@ fn a_dump_keeps_open_sets_their_parts_and_latest_times() {
     assert_eq!(feed(&last, "queue load renamed", &run(&new, "queue dump jobs")), "");
     assert_eq!(json_lines(&last, &words("peek renamed"))[0]["headers"], headers);
 }
+
+#[test]
+fn a_failed_part_stays_failed_when_its_named_dead_letter_queue_is_loaded() {
+    let (old, new) = (Broker::start(&[]), Broker::start(&[]));
+    run(&old, "queue create failed");
+    run(&old, "queue create pages --dead-letter-queue failed");
+    run(&old, "publish reports may --delay 1d --delay-key may --parts 2");
+    run(&old, "publish pages a --part-of reports/may --part 0");
+    run(&old, "consume pages -n 1 --reject broken");
+    for queue in ["reports", "failed"] {
+        feed(&new, &format!("queue load {queue}"), &run(&old, &format!("queue dump {queue}")));
+    }
+    run(&new, "consume failed -n 1");
+    contains_all(&run(&new, "message show reports --delay-key may"), &["1 of 2 parts have ended, 1 of them failed"]);
+}
+
+#[test]
+fn a_due_message_of_a_dump_does_not_replace_the_message_that_waits_under_its_delay_key() {
+    let (old, new) = (Broker::start(&[]), Broker::start(&[]));
+    run(&old, "queue create jobs");
+    run(&old, "queue create reminders --dead-letter-queue jobs");
+    run(&old, "publish jobs report --delay 1d --delay-key may --parts 1");
+    run(&old, "publish jobs page --part-of jobs/may --part 0");
+    // The dead letter keeps its delay key, and stands behind the part. The dump has the waiting message before both.
+    run(&old, "publish reminders pay --delay 1ms --delay-key may");
+    run(&old, "consume reminders -n 1 --reject broken");
+    feed(&new, "queue load jobs", &run(&old, "queue dump jobs"));
+    contains_all(&run(&new, "message show jobs --delay-key may"), &["0 of 1 part"]);
+}

@@ -298,3 +298,35 @@ fn what_cannot_work_is_refused_with_its_reason() {
     assert_eq!(outcomes(&publish(&mut raw, "slow", vec![PublishItem { delay_ms: Some(0), ..unique("u") }])), ["new"]);
     assert_eq!(outcomes(&publish(&mut raw, "events", vec![opening(1, "")])), ["new"], "a stream can have the waiting message");
 }
+
+#[test]
+fn a_failed_part_stays_failed_when_a_named_dead_letter_queue_handles_it_after_a_redrive_of_its_own() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    run(&broker, "queue create failed");
+    run(&broker, "queue create pages --dead-letter-queue failed");
+    publish_set(&mut raw, 2, "");
+    run(&broker, "consume pages -n 1 --reject broken");
+    run(&broker, "consume failed -n 1 --reject busy");
+    run(&broker, "dlq redrive failed");
+    run(&broker, "consume failed -n 1");
+    assert_eq!(ended(&mut raw), (0, 1));
+}
+
+#[test]
+fn the_dead_letter_of_another_group_ends_no_part_wherever_it_is_redriven() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    for line in ["queue create pages", "queue create repaired", "group create default -q pages", "group create audit -q pages"] {
+        run(&broker, line);
+    }
+    publish_set(&mut raw, 2, "default");
+    run(&broker, "consume pages -g audit -n 1 --reject broken");
+    run(&broker, "dlq redrive pages --to repaired");
+    run(&broker, "consume repaired -n 1");
+    assert_eq!(ended(&mut raw), (0, 0));
+    run(&broker, "consume pages -n 1 --reject broken");
+    run(&broker, "dlq redrive pages --to repaired");
+    run(&broker, "consume repaired -n 1");
+    assert_eq!(ended(&mut raw), (1, 0));
+}

@@ -175,7 +175,7 @@ struct Load {
     done: u64,
     /// Messages up to this one get an idempotency key.
     keyed_through: u64,
-    /// Whether the queue had delayed messages before the load, as far as the token can tell.
+    /// Whether the queue has delayed messages from this load or from before it, as far as the token can tell.
     may_have_delayed: bool,
     /// Whether the broker takes attachments from this token. `None`: no message has had one yet.
     takes_attachments: Option<bool>,
@@ -220,6 +220,7 @@ impl Load {
                 Read::Message(mut dumped) => {
                     // The key of a message that was due is free, so it must not replace one that waits.
                     let options = &mut dumped.message.options;
+                    self.may_have_delayed |= options.deliver_at.is_some();
                     if self.may_have_delayed && options.deliver_at.is_none() && options.get_delay_key().is_some() {
                         *options = std::mem::take(options).delay_key("");
                     }

@@ -8,7 +8,7 @@ use super::State;
 use crate::delayed::DelayedKey;
 use crate::entry::{Endings, Origin};
 use crate::format::Format;
-use crate::ids::{Millis, QueueId, Seq};
+use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::queue::Queue;
 use crate::record::Outcome;
 use crate::row::{self, RowChange};
@@ -42,22 +42,21 @@ impl State {
     /// Tells the sets of the parts among messages that end. `ending` has the indexes of those messages.
     pub(super) fn end_parts(&mut self, endings: &Endings, ending: &[usize]) {
         let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.ties.is_empty()) else { return };
-        let group = endings.group.and_then(|group| queue.groups.get(&group)).map(|group| group.name.clone());
-        // A group that was added later must not end the parts of a set that names none.
-        let is_oldest = endings.group == queue.groups.keys().next().copied();
         let parts: Vec<Part> = ending.iter().filter_map(|at| queue.part_at(endings.seqs[*at])).collect();
         for part in parts {
             let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting)) else { continue };
             let Some(set) = &mut tie.set else { continue };
-            // Without a group it has ended for all.
-            let counts = group.as_deref().is_none_or(|group| if set.group.is_empty() { is_oldest } else { *set.group == *group });
+            let counts = self.queues[&endings.queue].ends_parts(endings.group, set);
             if counts && set.end(part.index, endings.outcome == Outcome::Acked) {
                 self.put_tie(part.queue, part.waiting, &tie);
             }
         }
     }
 
-    /// For each message that is about to move, the part that it is. Mostly it is empty.
+    /// For each message that is about to move, the part that it stays. Mostly it is empty.
+    ///
+    /// A dead letter stays one only if the part has failed by it. Otherwise a redrive would let a consumer end it who does other work:
+    /// that of another group, or of a named dead letter queue.
     pub(super) fn parts_among(&self, origin: &Origin) -> Vec<Option<Part>> {
         let (id, keys, seqs): (_, &[DelayedKey], &[Seq]) = match origin {
             Origin::Due { queue, keys } => (queue, keys, &[]),
@@ -66,7 +65,11 @@ impl State {
         };
         let Some(queue) = self.queue(*id).filter(|queue| !queue.ties.is_empty()) else { return Vec::new() };
         let places = keys.iter().copied().chain(seqs.iter().copied().map(DelayedKey::of_position));
-        places.map(|place| queue.ties.get(place)?.part).collect()
+        let stays = |part: &Part| match origin {
+            Origin::Failed { group, .. } => !part.is_dead_letter && self.set_of(part).is_some_and(|set| queue.ends_parts(*group, &set)),
+            _ => true,
+        };
+        places.map(|place| queue.ties.get(place)?.part.filter(stays)).collect()
     }
 
     /// Binds the parts among the messages that have moved to `to`, from the position `first` on.
@@ -116,6 +119,13 @@ impl State {
 }
 
 impl Queue {
+    /// Whether a group ends the parts of a set. `None` stands for all groups.
+    fn ends_parts(&self, group: Option<GroupId>, set: &Set) -> bool {
+        // A group that was added later must not end the parts of a set that names none.
+        let ending = if set.group.is_empty() { self.groups.keys().next() } else { self.group_names.get(&*set.group) };
+        group.is_none() || group == ending.copied()
+    }
+
     /// The part that ends with the message at a position.
     #[inline]
     pub(super) fn part_at(&self, seq: Seq) -> Option<Part> {

@@ -119,7 +119,10 @@ impl Shard {
 
     /// The fields of a listed message that say what it is tied to.
     fn listed_tie(&self, queue: QueueId, place: DelayedKey) -> Option<wire::StoredMessage> {
-        let Tie { latest, set, part } = self.state.queue(queue)?.ties().get(place)?;
+        let holder = self.state.queue(queue)?;
+        let Tie { latest, set, part } = holder.ties().get(place)?;
+        // A load of a `.dlq` is a redrive. The consumers of a named dead letter queue do not do the work of a part.
+        let part = part.filter(|part| !part.is_dead_letter || holder.is_dlq());
         let parts =
             set.map(|set| wire::Parts { count: set.tally().count, ended: Bytes::copy_from_slice(set.ended()), group: set.group.into() });
         let part = part.and_then(|part| {

@@ -16,7 +16,7 @@ use qwerq_core::{
 };
 
 use crate::random::Random;
-use model::{Model, Waiting};
+use model::{Model, OF_ANOTHER_GROUP, Waiting};
 
 const SEEDS: u64 = 500;
 const STEPS: u64 = 400;
@@ -275,18 +275,21 @@ impl World {
         let name = self.name_at(WORK, seq);
         let case = self.model.end(name, GROUPS[group.0 as usize], outcome == Outcome::Acked);
         self.happened.extend(case);
+        // The dead letter of another group is no part.
+        let name = if case == Some(OF_ANOTHER_GROUP) { 0 } else { name };
         match (self.state.needs_outcome(WORK, seq), outcome) {
-            (true, _) => self.finish(&Endings { queue: WORK, group: Some(group), outcome, seqs: vec![seq] }),
+            (true, _) => self.finish(&Endings { queue: WORK, group: Some(group), outcome, seqs: vec![seq] }, name),
             (false, Outcome::DeadLettered) => self.moved(&Origin::Failed { queue: WORK, group: Some(group), seqs: vec![seq] }, name),
             (false, _) => self.enter(Body::Settle(Settle { queue: WORK, group, seqs: vec![seq] })),
         }
     }
 
-    fn finish(&mut self, endings: &Endings) {
+    /// `name` is that of the dead letter, if there is one.
+    fn finish(&mut self, endings: &Endings, name: u64) {
         let mut payload = Vec::new();
         let mut writer = ItemWriter::begin_finished(&mut payload, self.now, endings);
         if endings.outcome == Outcome::DeadLettered {
-            writer.item(&mut payload, head(self.name_at(endings.queue, endings.seqs[0]), 0), |out| out.push(0));
+            writer.item(&mut payload, head(name, 0), |out| out.push(0));
         }
         self.write(EntryKind::Finished as u8, payload);
     }
@@ -302,7 +305,7 @@ impl World {
         self.commit();
         let Some(seq) = self.queue(DEAD).messages().next_at(0) else { return };
         if self.dice.one_in(4) {
-            self.finish(&Endings { queue: DEAD, group: Some(GroupId(2)), outcome: Outcome::Acked, seqs: vec![seq] });
+            self.finish(&Endings { queue: DEAD, group: Some(GroupId(2)), outcome: Outcome::Acked, seqs: vec![seq] }, 0);
         } else {
             let only = self.any(&[None, Some(GroupId(0)), Some(GroupId(1))]);
             self.moved(&Origin::Redriven { from: DEAD, seqs: vec![seq], to: WORK, only }, self.name_at(DEAD, seq));

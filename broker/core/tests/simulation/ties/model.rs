@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use qwerq_core::{Millis, PartTally, Queue};
 
+/// One of the rare cases of [`Model::end`].
+pub(super) const OF_ANOTHER_GROUP: &str = "another group ends a part";
+
 /// A message that holds a delay key. The hash of its ordering key is its `name`, so that the state tells which message it has.
 #[derive(Debug, Clone)]
 pub(super) struct Waiting {
@@ -55,7 +58,7 @@ impl Model {
             return Some("a part outlives its message");
         };
         if message.parts.is_none_or(|(_, named)| named != group) {
-            return Some("another group ends a part");
+            return Some(OF_ANOTHER_GROUP);
         }
         let before = [true, false].map(|was_ack| message.endings.contains(&(index, was_ack)));
         message.endings.push((index, is_ack));
