@@ -4,12 +4,12 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::cli::contains_all;
+use crate::support::cli::{contains_all, done};
 use crate::support::find::{ask, asking, publish, status, status_with, waiting, with_result};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::records::keeping;
-use crate::support::regions::{fetch, publish_items};
+use crate::support::regions::{EU, fetch, order, publish_items, register};
 
 fn start(options: wire::QueueOptions) -> (Broker, Raw) {
     let broker = Broker::start(&[]);
@@ -117,6 +117,10 @@ fn a_client_that_waits_hears_at_once_when_that_is_of_no_use() {
     assert_eq!(status(&mut raw, "q", &purged).state, "unknown");
     assert_eq!(status_with(&mut raw, asking("q", &"short".into())).expect_err("it is no id").name, "invalid-argument");
 
+    let debounced = || wire::PublishItem { delay_key: "k".to_owned(), delay_ms: Some(3_600_000), ..plain() };
+    let [replaced, _] = [(); 2].map(|()| publish(&mut raw, "q", debounced()));
+    contains_all(&status_with(&mut raw, waiting("q", &replaced)).expect_err("another one has its key").message, &["replaced"]);
+
     let unrecorded = publish(&mut raw, "plain", plain());
     let off = status_with(&mut raw, waiting("plain", &unrecorded)).expect_err("its end would leave no trace");
     assert!(off.name == "records-off" && off.message.contains("--keep-finished"), "{off:?}");
@@ -154,6 +158,23 @@ fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
     assert_eq!(in_group(&mut raw, &id, "a"), Ok("waiting".to_owned()));
     let again = fetch(&mut raw, "q", "a").remove(0);
     raw.settle(Opcode::Ack, &again, with_result("done".into()));
+    let ended = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
+}
+
+#[test]
+fn a_message_that_the_filter_of_another_group_makes_a_dead_letter_keeps_its_result() {
+    let (mut broker, _) = start(keeping());
+    let mut raw = register(broker.address, "q");
+    let id = publish(&mut raw, "q", order(1));
+    let [of_a, _] = ["a", "b"].map(|group| fetch(&mut raw, "q", group).remove(0));
+    raw.settle(Opcode::Ack, &of_a, with_result("done".into()));
+    // After a start the broker does not know that a group has handled the message.
+    broker.kill();
+    broker.restart();
+    done(&broker, &["group", "update", "b", "-q", "q", "--where", EU]);
+    let mut raw = Raw::hello(broker.address);
+    until("it is a dead letter", || in_group(&mut raw, &id, "b") == Ok("dead-letter".to_owned()));
     let ended = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
     assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
 }

@@ -68,6 +68,10 @@ impl Admin<'_> {
             entries.extend(self.entries(job.queue, hit, Groups::One(&group))?);
             meter.count(hit.bytes);
         }
+        // After a start, a dead letter that no group has made may be of a message that this group has acknowledged.
+        if entries.iter().any(|entry| entry.outcome == outcome::ACKNOWLEDGED) {
+            entries.retain(|entry| entry.state != state::DEAD_LETTER || !entry.group.is_empty());
+        }
         // A redrive for another group makes a copy that this group has settled from the start. So an entry that says more goes first.
         // After a seek a group has one position again. Then what has not ended goes first, and else the last ending.
         let newest = merged(entries)
@@ -158,7 +162,8 @@ fn check_may_succeed(queue: &Queue, id: MessageId, status: &wire::MessageStatusR
     let not_found = |text: String| Err(ErrorCode::MessageNotFound.with(text).detail("queue", name));
     let end = match (status.state.as_str(), status.outcome.as_str()) {
         (state::UNKNOWN, _) => {
-            return not_found(format!("queue `{name}` has no message {id}: it was purged or never there, or its record is gone; {note}"));
+            let why = "it was replaced, cancelled, removed or never there, or its record is gone";
+            return not_found(format!("queue `{name}` has no message {id}: {why}; {note}"));
         }
         (state::FINISHED, "") => {
             let group = excerpt(group);
