@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::client::{Queue, Sqs, bodies, start, text};
+use crate::support::cli::done;
 use crate::support::patience::until;
 
 /// Lets messages fail in a queue that allows one receive, until they are in `dead`.
@@ -101,6 +102,18 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
     assert_eq!(other.one()["Body"], "without a source");
     let tasks = sqs.ok("ListMessageMoveTasks", json!({"SourceArn": dead.arn, "MaxResults": 10}));
     assert_eq!((&tasks["Results"][0]["DestinationArn"], &tasks["Results"][2]), (&json!(other.arn), &done));
+}
+
+#[test]
+fn a_schedule_goes_on_when_a_task_has_moved_the_message_that_it_waits_for() {
+    let (broker, sqs) = start(&[]);
+    let [dead, other] = ["dead", "other"].map(|name| sqs.create(name, json!({})));
+    sqs.create("orders", dead.as_target(1));
+    done(&broker, &["schedule", "create", "tick", "-q", "dead", "--every", "1s", "--body", "tick"]);
+    until("the schedule waits", || done(&broker, &["schedule", "info", "tick", "-q", "dead"]).contains("no group has settled"));
+    sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn, "DestinationArn": other.arn}));
+    assert_eq!(other.one()["Body"], "tick");
+    until("it has run again", || dead.counts()[0] == 1);
 }
 
 #[test]

@@ -205,8 +205,8 @@ impl Agenda {
                 Origin::Scheduled(run) if run.after.is_some() => self.ran(&run.key),
                 // An operator's run is the previous message now.
                 Origin::Scheduled(run) => self.look_at(&run.key),
-                Origin::Failed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
-                _ => {}
+                Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => self.wake_among(state, *queue, seqs),
+                Origin::Due { .. } | Origin::Invalid { .. } => {}
             },
             Applied::Floored { queue, to, .. } => self.wake(state, *queue, 0..=*to),
             Applied::Sought(queue, _) | Applied::Group(queue, _) | Applied::FilterSet(queue, _) => self.wake(state, *queue, 0..=Seq::MAX),
