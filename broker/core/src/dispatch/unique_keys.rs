@@ -65,7 +65,7 @@ impl UniqueKeys {
     pub fn waiting(&self, dispatch: &Dispatch, queue: &Queue, now: Millis, key: UniqueKey) -> Option<(MessageId, Seq)> {
         let (id, seq) = self.last(queue.id, key)?;
         let is_alive = queue.messages().get(seq).is_some_and(|facts| !facts.is_expired(now));
-        (is_alive && !dispatch.has_begun(queue, seq)).then_some((id, seq))
+        (is_alive && !dispatch.has_begun(queue, seq) && !dispatch.is_leaving(queue, seq)).then_some((id, seq))
     }
 
     /// Frees some keys of one queue, if it has more keys than messages. Call it after each batch.
@@ -83,6 +83,12 @@ impl UniqueKeys {
 }
 
 impl Dispatch {
+    /// Whether a group is done with a message, and that is not durable yet. A dead letter may wait long for room, and has no lease then.
+    fn is_leaving(&self, queue: &Queue, seq: Seq) -> bool {
+        let mut groups = queue.groups().keys().filter_map(|group| self.groups.get(&GroupKey { queue: queue.id, group: *group }));
+        groups.any(|live| live.leaving.contains(&seq) || live.filter.as_ref().is_some_and(|filter| filter.has_rejected(seq)))
+    }
+
     /// Whether a group has got a message, or is done with it.
     fn has_begun(&self, queue: &Queue, seq: Seq) -> bool {
         queue.groups().values().any(|group| {

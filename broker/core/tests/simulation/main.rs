@@ -3,8 +3,8 @@
 //! A seed decides everything. `cargo xtask simulate --seed N` (`QWERQ_SIM_SEED`) replays one with its steps printed, `--seeds N`
 //! (`QWERQ_SIM_SEEDS`) sets how many are tried, from `QWERQ_SIM_FIRST_SEED` on.
 //! The rules are in `model/`; `world/` holds the shell's part: batches, the journal,
-//! checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs`, `ties/` and `receipts/` are small simulations of their own.
-//! docs/testing.md says what is tried.
+//! checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs`, `ties/` and `receipts/` are small simulations of their own,
+//! and `together/` has all features at once. docs/testing.md says what is tried.
 
 mod delay_keys;
 #[expect(clippy::unwrap_used, reason = "a panic is how the model says that a rule is broken")]
@@ -17,6 +17,7 @@ mod records;
 mod rows;
 mod schedules;
 mod ties;
+mod together;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

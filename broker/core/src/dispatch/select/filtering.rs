@@ -67,6 +67,11 @@ impl Filtering {
         seq < self.next && !self.leaving.contains_key(&seq)
     }
 
+    /// Whether a message does not match, and its settlement is not durable yet.
+    pub(crate) fn has_rejected(&self, seq: Seq) -> bool {
+        self.leaving.contains_key(&seq)
+    }
+
     /// Whether the settlement of a message is proposed, and not durable yet.
     pub(crate) fn has_proposed(&self, seq: Seq) -> bool {
         self.leaving.get(&seq) == Some(&true)

@@ -1,0 +1,275 @@
+//! Plays the shard: turns proposals into entries, lets batches overlap, runs the timers, takes checkpoints and crashes.
+//!
+//! It chooses nothing that a client chooses. Read on in `ledger.rs`, which sees each entry that is applied.
+
+use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason, Verdict};
+use qwerq_core::entry::{AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin, Settle};
+use qwerq_core::record::Outcome;
+use qwerq_core::{Applied, Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State};
+
+use super::ledger::{Meaning, Name, Published, takes};
+use super::{WORK, World, id_of};
+
+/// An entry that is not durable yet.
+pub(super) struct Written {
+    kind: u8,
+    payload: Vec<u8>,
+    entry: Entry,
+    meaning: Meaning,
+}
+
+impl Written {
+    fn moves_due(&self) -> bool {
+        matches!(&self.entry.body, Body::Moved(moved) if matches!(moved.origin, Origin::Due { .. }))
+    }
+
+    /// Whether the next batch may be collected before this entry is applied.
+    fn may_overlap(&self) -> bool {
+        match &self.entry.body {
+            Body::Finished(finished) => finished.dead_letters.is_empty(),
+            Body::Publish(_) | Body::Settle(_) | Body::AttemptEnded(_) | Body::Leased(_) | Body::FilteredOut(_) => true,
+            Body::Cancelled { which, .. } => matches!(which, Cancelled::ByDelayKey(_)),
+            _ => self.moves_due(),
+        }
+    }
+}
+
+fn head(size: u32, properties: Properties) -> ItemHead {
+    ItemHead { size, properties, due: 0, dedup: None }
+}
+
+/// Writing.
+impl World {
+    pub(super) fn write(&mut self, kind: u8, payload: Vec<u8>, meaning: Meaning) {
+        let entry = Entry::decode(kind, &payload).expect("it was just written");
+        self.batch.push(Written { kind, payload, entry, meaning });
+    }
+
+    pub(super) fn enter(&mut self, body: Body, meaning: Meaning) {
+        let (kind, mut payload) = (body.kind(), Vec::new());
+        Entry { now: self.now, body }.encode(&mut payload);
+        self.write(kind, payload, meaning);
+    }
+
+    pub(super) fn write_move(&mut self, origin: &Origin, name: Name, properties: Properties) {
+        let mut payload = Vec::new();
+        ItemWriter::begin_moved(&mut payload, self.now, origin).item(&mut payload, head(name, properties), |out| out.push(0));
+        let meaning = match *origin {
+            Origin::Failed { queue, group: group @ Some(_), ref seqs } => {
+                Meaning::Ended { place: (queue, seqs[0], group), outcome: Outcome::DeadLettered, record: None }
+            }
+            _ => Meaning::Other,
+        };
+        self.write(MOVED_KIND, payload, meaning);
+    }
+
+    pub(super) fn propose(&mut self, proposal: Proposal) {
+        self.propose_as(proposal, None);
+    }
+
+    /// `snooze` says until when a consumer has snoozed the message, and in which attempt.
+    pub(super) fn propose_as(&mut self, proposal: Proposal, snooze: Option<(Millis, u32)>) {
+        match proposal {
+            Proposal::Settle { group: GroupKey { queue, group }, seq, ending } => {
+                self.touch(queue, seq);
+                let outcome = match ending {
+                    Ending::Acked => Outcome::Acked,
+                    Ending::Expired => Outcome::Expired,
+                    Ending::Dropped | Ending::MadeRoom => Outcome::Dropped,
+                };
+                self.end(queue, group, seq, outcome);
+            }
+            Proposal::DeadLetter(dead_letter) => {
+                self.touch(dead_letter.queue, dead_letter.seq);
+                if self.has_room {
+                    return self.write_dead_letter(&dead_letter);
+                }
+                self.dispatch.postpone(&dead_letter, true);
+                self.postponed.push_back(*dead_letter);
+            }
+            Proposal::AttemptEnded { group: GroupKey { queue, group }, ended } => {
+                let meaning = Meaning::Returned { place: (queue, ended.seq, Some(group)), snooze };
+                self.enter(Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] }), meaning);
+            }
+            Proposal::FilterOut { group: GroupKey { queue, group }, seqs, unmatched } => {
+                self.enter(Body::FilteredOut(Settle { queue, group, seqs }), Meaning::Filtered { unmatched });
+            }
+            Proposal::Reroute(rerouted) => self.enter(Body::Rerouted(*rerouted), Meaning::Other),
+            Proposal::Leased(leased) => self.enter(Body::Leased(*leased), Meaning::Other),
+            Proposal::Remove { queue, seqs, .. } => self.enter(Body::Removed { queue, seqs }, Meaning::Taken),
+            Proposal::Floor { queue, to } => self.enter(Body::Floor { queue, to }, Meaning::Taken),
+            Proposal::DeleteGroup { .. } => panic!("no group expires"),
+        }
+    }
+
+    fn write_dead_letter(&mut self, &DeadLetter { queue, group, seq, reason, .. }: &DeadLetter) {
+        match (group, self.queue(queue).messages().get(seq)) {
+            (Some(group), Some(_)) => self.end(queue, group, seq, Outcome::DeadLettered),
+            (None, Some(facts)) => {
+                assert_eq!(reason, Reason::Unmatched, "each queue has a group");
+                self.write_move(&Origin::Failed { queue, group, seqs: vec![seq] }, facts.size, facts.properties.of_dead_letter());
+            }
+            (_, None) => {}
+        }
+    }
+
+    /// Writes the entry by which a group ends a message. The state says if that needs its outcome.
+    fn end(&mut self, queue: QueueId, group: GroupId, seq: Seq, outcome: Outcome) {
+        self.serial += 1;
+        let facts = self.queue(queue).messages().get(seq).expect("what ends is stored");
+        let record = (self.queue(queue).keeps_records() && self.has_room).then_some(self.serial);
+        let (meaning, seqs) = (Meaning::Ended { place: (queue, seq, Some(group)), outcome, record }, vec![seq]);
+        let dead_letter = (outcome == Outcome::DeadLettered).then(|| facts.properties.of_dead_letter());
+        match (self.state.needs_outcome(queue, seq), dead_letter) {
+            (false, None) => self.enter(Body::Settle(Settle { queue, group, seqs }), meaning),
+            (false, Some(properties)) => self.write_move(&Origin::Failed { queue, group: Some(group), seqs }, facts.size, properties),
+            (true, _) => {
+                let mut payload = Vec::new();
+                let mut writer = ItemWriter::begin_finished(&mut payload, self.now, &Endings { queue, group: Some(group), outcome, seqs });
+                for properties in dead_letter.into_iter().chain(record.map(|key| Properties { key, ..Properties::PLAIN })) {
+                    writer.item(&mut payload, head(facts.size, properties), |out| out.push(0));
+                }
+                self.write(EntryKind::Finished.byte(), payload, meaning);
+            }
+        }
+    }
+}
+
+/// Timers.
+impl World {
+    /// Lets filters give so many verdicts, and runs the timers that are due. So a missing timer shows.
+    pub(super) fn run_timers(&mut self, verdicts: u64) {
+        self.judge(verdicts);
+        if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
+            self.dispatch.tick(&self.state, self.now).into_iter().for_each(|proposal| self.propose(proposal));
+        }
+        if self.has_room {
+            self.resume_dead_letters();
+            self.fall_due();
+        }
+    }
+
+    fn judge(&mut self, mut verdicts: u64) {
+        let mut passed_over = Vec::new();
+        while verdicts > 0
+            && let Some(key) = self.dispatch.next_to_filter(&self.state)
+        {
+            let work = self.state.queue(WORK).expect("it was created first");
+            self.dispatch.filter(&self.state, self.now, key, &mut |seq| {
+                let Some(left) = verdicts.checked_sub(1) else { return Verdict::Later };
+                verdicts = left;
+                let is_taken = takes(&work.groups()[&key.group], work.messages().get(seq).expect("it is not settled").size);
+                passed_over.extend((!is_taken).then_some(seq));
+                if is_taken { Verdict::Deliver } else { Verdict::Settle }
+            });
+        }
+        passed_over.into_iter().for_each(|seq| self.touch(WORK, seq));
+    }
+
+    fn resume_dead_letters(&mut self) {
+        while let Some(dead_letter) = self.postponed.pop_front() {
+            if self.dispatch.is_postponed(&dead_letter) {
+                self.ledger.note("a dead letter has waited for room", true);
+                self.write_dead_letter(&dead_letter);
+            }
+            if self.postponed.is_empty() {
+                self.dispatch.resume_expiry(self.now);
+            }
+        }
+    }
+
+    fn fall_due(&mut self) {
+        let is_moving = self.under_way.iter().flatten().chain(&self.batch).any(Written::moves_due);
+        if is_moving || self.state.next_due().is_none_or(|at| at > self.now) {
+            return;
+        }
+        for (key, message) in Vec::from_iter(self.queue(WORK).falling_due(self.now)) {
+            let work = self.state.queue(WORK).expect("it was created first");
+            let (message, _) = work.fall_due(&mut self.pending, self.now, key, message);
+            self.write_move(&Origin::Due { queue: WORK, keys: vec![key] }, message.size, message.properties);
+        }
+    }
+
+    /// Does all that is to do at this time.
+    pub(super) fn catch_up(&mut self) {
+        loop {
+            self.commit();
+            self.run_timers(u64::MAX);
+            if self.batch.is_empty() {
+                break;
+            }
+        }
+        if self.has_room {
+            self.ledger.check_nothing_is_overdue(self.now);
+        }
+    }
+}
+
+/// Commits.
+impl World {
+    pub(super) fn end_turn(&mut self) {
+        if !self.batch.iter().all(Written::may_overlap) {
+            self.commit();
+        }
+        self.state.check_invariants();
+        self.dispatch.check_invariants(&self.state);
+    }
+
+    pub(super) fn depart(&mut self) {
+        self.pending.depart();
+        self.under_way.push_back(std::mem::take(&mut self.batch));
+    }
+
+    /// The oldest batch becomes durable, and is applied.
+    pub(super) fn arrive(&mut self) {
+        let Some(batch) = self.under_way.pop_front() else { return };
+        for Written { kind, payload, entry, meaning } in batch {
+            self.ledger.before(&self.state, &meaning);
+            let applied = self.state.apply(entry);
+            self.dispatch.applied(&self.state, self.now, &applied);
+            if let (Applied::Published { first, .. }, Meaning::Published(Published { name, unique_key: Some(key), .. })) =
+                (&applied, &meaning)
+            {
+                self.unique_keys.stored(self.state.queue(WORK).expect("it has got the message"), [*key, 0], id_of(*name), *first);
+            }
+            self.ledger.after(&self.state, &meaning, &applied);
+            self.journal.push((kind, payload));
+        }
+        self.unique_keys.tidy(&self.state);
+        self.pending.arrived();
+    }
+
+    pub(super) fn commit(&mut self) {
+        self.depart();
+        while !self.under_way.is_empty() {
+            self.arrive();
+        }
+    }
+
+    pub(super) fn commit_alone(&mut self, body: Body) {
+        self.enter(body, Meaning::Other);
+        self.commit();
+    }
+
+    pub(super) fn checkpoint(&mut self) {
+        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
+        self.journal.clear();
+    }
+
+    /// Some of the batches under way have become durable.
+    pub(super) fn crash(&mut self) {
+        for _ in 0..self.dice.within(0, self.under_way.len() as u64) {
+            self.arrive();
+        }
+        (self.batch, self.under_way, self.pending, self.postponed, self.unique_keys, self.untouched) = Default::default();
+        self.state = State::default();
+        self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
+        self.state.loaded();
+        for (kind, payload) in &self.journal {
+            self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
+        }
+        self.ledger.check(&self.state);
+        self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
+        self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
+    }
+}
