@@ -52,6 +52,8 @@ mod suspend;
 mod takeover;
 // What nodes say to each other, and whom they take for a node.
 mod tls;
+// All features in one queue, through kills, a full disk and a restore.
+mod together;
 // Tokens, which all nodes know.
 mod tokens;
 // A rolling upgrade from an older binary, and the way back.
@@ -63,6 +65,9 @@ mod checker;
 #[expect(dead_code, reason = "the journal's tests use all of it")]
 #[path = "../../broker/tests/journal/rng.rs"]
 mod rng;
+#[expect(dead_code, reason = "the tests of SQS use all of it")]
+#[path = "../sqs/client.rs"]
+mod sqs;
 // What all areas share.
 #[path = "../support/mod.rs"]
 mod support;

@@ -20,6 +20,8 @@ pub(crate) enum Form {
 pub(super) enum Slow {
     /// It puts a broker under load or measures its memory, so it gets a release build.
     Load,
+    /// It takes a cluster through many failures in a row.
+    Failures,
     /// It runs cargo.
     Cargo,
     /// It packs a client and installs the package.
@@ -69,6 +71,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "xtask::step::tests::every_test_that_a_command_names",
         ],
     ),
+    (Slow::Failures, &["cluster::together::"]),
     (Slow::Packages, &["clients::go_module::", "clients::rust_crate::", "clients::typescript::the_packed_runtime_"]),
     (Slow::WebServer, &["clients::python_web::"]),
     (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
