@@ -4,7 +4,7 @@
 
 use jiff::Timestamp;
 
-/// `2026-12-01T11:48:03.250Z`.
+/// `2026-12-01T11:48:03.250Z`. It always has three digits of a second, so that times sort as text.
 pub fn format_ms(ms: u64) -> String {
     let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     format!("{:.3}", time.unwrap_or(Timestamp::MAX))

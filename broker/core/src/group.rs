@@ -118,12 +118,6 @@ impl Group {
         self.settled.end().unwrap_or(self.floor)
     }
 
-    /// Messages settled at or above the floor.
-    #[must_use]
-    pub fn settled_above_floor(&self) -> u64 {
-        self.settled.count()
-    }
-
     /// Messages below `next_seq` that it has not settled.
     #[must_use]
     pub(crate) fn lag(&self, next_seq: Seq) -> u64 {

@@ -30,7 +30,7 @@ pub(crate) struct MessageArgs {
 
 #[derive(Debug, Subcommand)]
 enum MessageCommand {
-    /// List the messages in a state: delayed, waiting, in flight, retrying, dead or finished
+    /// List the messages in a state: delayed, waiting, in flight, retrying, snoozed, dead or finished
     #[command(after_help = "Times are in UTC.\n\nExamples:\n  qwer-q message list orders -g billing --state in-flight\n  \
         qwer-q message list orders --state waiting -n 20\n  qwer-q message list orders --state dead\n  \
         qwer-q message list orders --state finished --where 'total_cents > 10000'\n  \

@@ -148,7 +148,7 @@ rules! {
         "bring the readers up to date before anybody writes the value";
     ValueRuleStricter = "value-rule-stricter",
         "A value rule is new or stricter, so it can refuse what publishers send today.",
-        "bring the publishers up to date first, and look for violations with `--rules warn` or `schema check --last N`";
+        "bring the publishers up to date first, and look for violations with `--rules warn` or `contract check --last N`";
 }
 
 impl Rule {

@@ -13,6 +13,7 @@ use qwerq_core::stored::header;
 use qwerq_core::{GroupId, Millis, QueueId};
 
 use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
+use crate::timestamp;
 
 use super::commit::log::MovedMessage;
 use super::records::Finishing;
@@ -72,8 +73,8 @@ impl Cause<'_> {
             put(GROUP, group);
         }
         put(ATTEMPTS, &self.attempts.to_string());
-        put(FIRST_FAILED_AT, &rfc3339(self.first_at));
-        put(FAILED_AT, &rfc3339(self.now));
+        put(FIRST_FAILED_AT, &timestamp::format_ms(self.first_at));
+        put(FAILED_AT, &timestamp::format_ms(self.now));
         if !self.stack.is_empty() {
             put(STACK, truncated(self.stack));
         }
@@ -83,12 +84,6 @@ impl Cause<'_> {
 
 pub(super) fn truncated(text: &str) -> &str {
     &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
-}
-
-/// Always with three digits of a second, so that times sort as text.
-pub(super) fn rfc3339(at: Millis) -> String {
-    let at = i64::try_from(at).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
-    format!("{:.3}", at.unwrap_or(jiff::Timestamp::MAX))
 }
 
 impl Shard {

@@ -18,9 +18,9 @@ use crate::metrics::{Outcome, now_ms};
 use crate::policies::contract_required;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
-use crate::shard::dead_letters::rfc3339;
 use crate::shard::{Parts, Shard};
 use crate::store::Write;
+use crate::timestamp;
 
 use super::lane::{check_lane, give_lane};
 use super::{check_item, content, message_size, new_message, priority_of, properties};
@@ -123,7 +123,7 @@ impl Shard {
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
         let Accepted { mut item, version, warning } = accepted(&self.parts, &self.state, queue, &schedule.definition.message)?;
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
-        item.headers.push(header(SCHEDULED_FOR, rfc3339(run.time)));
+        item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
         let (now, message) = (self.clock.now(), new_message(&item, message_size(&item)));
         queue.admit(&self.leader.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;

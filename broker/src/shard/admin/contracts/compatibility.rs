@@ -15,7 +15,7 @@ use crate::shard::admin::Admin;
 use crate::shard::admin::clients::seen::ClientName;
 use crate::shard::command::{Check, Protected};
 
-/// Breaks that a refusal spells out at most; `schema check --json` lists the rest.
+/// Breaks that a refusal spells out at most; `contract check --json` lists the rest.
 const SPELLED_OUT_MAX: usize = 1_000;
 
 /// Where the check stands.

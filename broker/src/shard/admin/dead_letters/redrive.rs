@@ -34,7 +34,7 @@ use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply::Handled;
-use crate::shard::dead_letters::{CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, rfc3339, version_in};
+use crate::shard::dead_letters::{CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, version_in};
 
 /// Dead letters that DEAD_LETTERS gives when the request does not say how many.
 const LISTED_DEFAULT: u32 = 100;
@@ -93,8 +93,8 @@ fn matches(wanted: &wire::DeadLetters, dead_letter: &wire::Delivered) -> bool {
     (wanted.id.is_empty() || wanted.id == dead_letter.id)
         && (wanted.group.is_empty() || header(dead_letter, GROUP) == Some(&wanted.group))
         && (wanted.reason.is_empty() || header(dead_letter, REASON) == Some(&wanted.reason))
-        && wanted.since_ms.is_none_or(|since| header(dead_letter, FAILED_AT) >= Some(rfc3339(since).as_str()))
-        && wanted.until_ms.is_none_or(|until| header(dead_letter, FAILED_AT) < Some(rfc3339(until).as_str()))
+        && wanted.since_ms.is_none_or(|since| header(dead_letter, FAILED_AT) >= Some(timestamp::format_ms(since).as_str()))
+        && wanted.until_ms.is_none_or(|until| header(dead_letter, FAILED_AT) < Some(timestamp::format_ms(until).as_str()))
 }
 
 /// Whether a dead letter has the kind of error that a request selects, if it selects one.

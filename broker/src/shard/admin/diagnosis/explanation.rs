@@ -298,7 +298,7 @@ pub(in crate::shard::admin) fn finished(record: &wire::Tracked) -> wire::Explana
     let place = if group.is_empty() { String::new() } else { format!(" in group `{group}`") };
     let attempts = if *attempt == 1 { "1 attempt".to_owned() } else { format!("{attempt} attempts") };
     let why = if error.is_empty() { String::new() } else { format!(" ({error})") };
-    let at = crate::shard::dead_letters::rfc3339(ended_ms);
+    let at = crate::timestamp::format_ms(ended_ms);
     let text = format!("message {seq} is finished{place}: {outcome} at {at} after {attempts}{why}");
     let numbers = [("seq", seq), ("attempts", u64::from(*attempt)), ("ended_ms", ended_ms), ("record", record.record())];
     let mut details: Details = numbers.map(|(name, number)| (name, number.to_string())).into();

@@ -16,10 +16,10 @@ use crate::limits::LISTED_MAX;
 use crate::session::Requester;
 use crate::shard::admin::Admin;
 use crate::shard::connections::reply::{self, Handled, deferred};
-use crate::shard::dead_letters::rfc3339;
 use crate::shard::find_field::FindField;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::queue_of;
+use crate::timestamp;
 
 use entries::{Groups, merged, place_in_time};
 use scan::FindJob;
@@ -109,7 +109,7 @@ impl Admin<'_> {
             return could_keep.then(|| format!("queue `{name}` keeps no records of finished messages; {}", switch_on(queue)));
         };
         let reach = match info.oldest_ms {
-            Some(oldest) => format!("the records of `{name}` reach back to {}", rfc3339(oldest)),
+            Some(oldest) => format!("the records of `{name}` reach back to {}", timestamp::format_ms(oldest)),
             None => format!("queue `{name}` keeps records of finished messages, and has none now"),
         };
         Some(match info.missed {
