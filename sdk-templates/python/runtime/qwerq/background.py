@@ -14,6 +14,9 @@ from .durations import Duration, seconds
 from .errors import ClosedError, ConnectError
 from .event_loop import call_soon, refuse_callers, release_callers, result_of
 from .green import new_wakeup, start_thread
+from .loan import Lender, Loan
+from .publish import Published, PublishOptions
+from .queue import Queue
 
 __all__ = ["Background", "Borrowed"]
 
@@ -29,6 +32,7 @@ class Background:
     """The thread of a blocking client. It connects at the first call, and at the next one again if that has failed."""
 
     loop: asyncio.AbstractEventLoop
+    _lender: Lender | None
 
     def __init__(self, address: str | Iterable[str], options: ConnectOptions) -> None:
         self.client: Client | None = None
@@ -36,6 +40,7 @@ class Background:
         self._connecting: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[None] | None = None
         self._error: Exception | None = None
+        self._lender = Lender()
         started = new_wakeup()
         start_thread(lambda: self._live(started.send))
         try:
@@ -57,7 +62,32 @@ class Background:
         async def connect_first() -> T:
             return await act(await self._connected(timeout))
 
-        return result_of(self.loop, lambda: connect_first() if self.client is None else act(self.client))
+        return self._result_of(lambda: connect_first() if self.client is None else act(self.client))
+
+    def publish(self, on: Callable[[Client], Queue[T]], message: T, timeout: Duration | None, options: PublishOptions) -> Published:
+        """Publishes one message to the queue that `on` gives. A lone caller does that in its own thread."""
+        if self.client is not None and (loan := self._loan) is not None:
+            published = loan.publish(on(self.client), message, timeout, options)
+            if published is not None:
+                return published
+
+        async def in_the_loop(client: Client) -> Published:
+            published = await on(client).publish(message, timeout=timeout, **options)
+            if self._lender is not None:
+                self._lender.published(client)
+            return published
+
+        return self.run(in_the_loop, timeout)
+
+    @property
+    def _loan(self) -> Loan | None:
+        session = None if self.client is None else self.client._connection.session
+        return None if session is None else session.loan
+
+    def _result_of(self, act: Callable[[], Awaitable[T]]) -> T:
+        if (loan := self._loan) is not None:
+            loan.revoke()
+        return result_of(self.loop, act)
 
     def begin_close(self) -> None:
         """Closes the client and ends the thread, without waiting. A signal handler may call this."""
@@ -68,7 +98,7 @@ class Background:
     def wait_until_closed(self) -> None:
         """Waits for what `begin_close` has begun. Raises once what `Client.close` has raised."""
         try:
-            result_of(self.loop, self.loop.create_future)
+            self._result_of(self.loop.create_future)
         except ClosedError:
             pass  # the only way in which that wait ends
         error, self._error = self._error, None
@@ -146,6 +176,8 @@ class Borrowed(Background):
     def __init__(self, client: Client) -> None:
         self.client = client
         self.loop = client._loop
+        # The program has its own use for that connection.
+        self._lender = None
 
     def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
         """See `Background`."""
@@ -179,7 +211,7 @@ def _settle_at_exit() -> None:
     for background, process in _alive.copy().items():
         if process == os.getpid():
             try:
-                result_of(background.loop, background._settle_all)
+                background._result_of(background._settle_all)
             except ClosedError:
                 pass  # it has closed meanwhile
 

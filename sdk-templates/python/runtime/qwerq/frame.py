@@ -49,6 +49,11 @@ class FrameDecoder:
         self._more: list[bytes] = []
         self._missing = 0
 
+    @property
+    def is_empty(self) -> bool:
+        """No part of a frame waits for its rest."""
+        return self._at == len(self._data)
+
     def push(self, data: bytes) -> None:
         """More bytes have arrived."""
         if self._missing > len(data):

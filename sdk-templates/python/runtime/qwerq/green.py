@@ -11,13 +11,18 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-__all__ = ["Wakeup", "new_wakeup", "start_thread"]
+__all__ = ["Wakeup", "is_patched", "new_wakeup", "start_thread"]
 
 
 def _gevent() -> Any:
     """The module, if it has patched the program."""
     monkey = sys.modules.get("gevent.monkey")
     return sys.modules["gevent"] if monkey is not None and monkey.is_module_patched("socket") else None
+
+
+def is_patched() -> bool:
+    """Whether callers may be greenlets."""
+    return _gevent() is not None
 
 
 def start_thread(act: Callable[[], None]) -> None:

@@ -238,9 +238,9 @@ class PublishQueue:
             self._batches = deque(batch for batch in self._batches if any(map(is_waiting, batch.entries)))
             self._taken = self._gone = 0
 
-    def payload(self, batch: Batch) -> bytes:
+    def payload(self, items: Sequence[bytes], atomic: bool = False) -> bytes:
         """The message of the PUBLISH."""
-        return b"".join((self._head, *[entry.item for entry in batch.entries], b"\x18\x01" if batch.atomic else b"", self._tail))
+        return b"".join((self._head, *items, b"\x18\x01" if atomic else b"", self._tail))
 
     def _cut(self, limit: int = BATCH_BYTES_MAX) -> Batch | None:
         """The entries that the next frame carries."""

@@ -58,6 +58,11 @@ class Window:
                 self.give(messages, size)
             raise
 
+    def take_at_once(self, messages: int, size: int) -> None:
+        """Takes room for what has left already, even if the window is full or closed."""
+        self._messages += messages
+        self._bytes += size
+
     def give(self, messages: int, size: int) -> None:
         """Gives room back."""
         self._messages -= messages

@@ -71,6 +71,26 @@ class Publisher:
         for done in [done for line in self._queues.values() if line.name == queue for done in line.unanswered()]:
             await done.wait()
 
+    @property
+    def has_hooks(self) -> bool:
+        """Something runs around each publish."""
+        return bool(self._hooks)
+
+    def known_queue(self, queue: str, contract: bytes) -> PublishQueue | None:
+        """The way out of a queue that was published to before. Any thread may ask."""
+        return self._queues.get((queue, contract))
+
+    def needs_retry_key(self, options: PublishOptions) -> bool:
+        """In a cluster each message has a key, so that it may go out twice."""
+        return self._connection.is_cluster and not options.get("idempotency_key")
+
+    def adopt(self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int) -> Receipt:
+        """Takes down a message with so many bytes of payload that a caller has sent itself; see `loan`."""
+        receipt = self._noted(queue, item, size, options, retry)
+        self._window.take_at_once(1, receipt.cost)
+        self._connection.wake_to_publish()
+        return receipt
+
     def _queue(self, queue: str, contract: bytes) -> PublishQueue:
         self._connection.check_loop()
         found = self._queues.get((queue, contract))
@@ -193,8 +213,10 @@ class Publisher:
         connection = self._connection
         if connection.closed is not None:
             raise connection.closed
-        is_keyed = bool(options and options.get("idempotency_key"))
-        if connection.is_cluster and not is_keyed:
+        if connection.is_cluster and self.needs_retry_key(options):
+            # A loan has keys that are not counted yet.
+            if (session := connection.session) is not None:
+                session.take_back()
             number, key = self._work.retry_keys.take()
         else:
             number, key = 0, None
@@ -206,7 +228,10 @@ class Publisher:
             if number:
                 self._work.retry_keys.settle(number)
             raise
-        receipt = Receipt(queue, item, is_keyed or number > 0, number, self._window.cost(len(payload)))
+        return self._noted(queue, item, len(payload), options, number)
+
+    def _noted(self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int) -> Receipt:
+        receipt = Receipt(queue, item, retry > 0 or bool(options and options.get("idempotency_key")), retry, self._window.cost(size))
         if options and not FLOW_OPTIONS.isdisjoint(options):
             receipt.needs_flow_control = needs_flow_control(options)
         if options and not SET_OPTIONS.isdisjoint(options):

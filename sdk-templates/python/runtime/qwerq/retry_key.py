@@ -46,7 +46,18 @@ class RetryKeys:
         back = len(self._settled)
         number = self._first + back
         self._settled.append(False)
-        return RetryKey(number, f"{MARK}{self._client}{number}.{back}")
+        return RetryKey(number, self._text(number, back))
+
+    def ahead(self, count: int) -> str:
+        """While no outcome is open: the key that `take` gives after `skip(count)`. This changes nothing, so any thread may ask."""
+        return self._text(self._first + count, 0)
+
+    def skip(self, count: int) -> None:
+        """While no outcome is open: so many keys are used and settled."""
+        self._first += count
+
+    def _text(self, number: int, back: int) -> str:
+        return f"{MARK}{self._client}{number}.{back}"
 
     def settle(self, number: int) -> None:
         """Its outcome is known: it will never be sent again."""

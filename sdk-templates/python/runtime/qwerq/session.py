@@ -17,7 +17,7 @@ from . import opcode
 from .codec import decode, encode
 from .delivery_decoder import decode_deliver, decode_fetched, lease_ids
 from .errors import DisconnectedError, ProtocolError, QwerqError, from_wire, stale_lease, too_large
-from .flow_control import unsupported
+from .flow_control import FLOW_OPTIONS, SET_OPTIONS, unsupported
 from .frame import Frame, encode_frame
 from .lease import ACK, Leases, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
@@ -43,6 +43,8 @@ from .wire import Error as WireError
 
 if TYPE_CHECKING:
     from .connect import Link
+    from .loan import Loan
+    from .publish import PublishOptions
 
 __all__ = ["Agreed", "Exit", "Session"]
 
@@ -122,6 +124,8 @@ class Session(asyncio.Protocol):
         # Done when the session has ended, and when its socket is closed.
         self.ended: Future[Exit] = asyncio.get_running_loop().create_future()
         self.gone = asyncio.Event()
+        # Callers of a blocking client have the socket.
+        self.loan: Loan | None = None
         self._loop = asyncio.get_running_loop()
         self._transport = link.transport
         self._decoder = link.decoder
@@ -205,6 +209,7 @@ class Session(asyncio.Protocol):
 
     def catch_up(self) -> None:
         """Writes acks, renewals and the heartbeat now, without a turn of the event loop: a handler is about to begin, and it may block."""
+        self.take_back()
         if not self.is_over:
             self._say_what_is_due(monotonic())
             self._write()
@@ -283,11 +288,59 @@ class Session(asyncio.Protocol):
         """The connection is of no use any more."""
         self._finish(Exit("lost", why), self._transport.abort)
 
+    # Lending the socket; see `loan`.
+
+    @property
+    def is_idle(self) -> bool:
+        """Nothing is to be said, nothing is expected, and no frame is half written or half read."""
+        work = self.work
+        if self._sent or self._is_scheduled or self._later or self._out or self.loan is not None or self._drain_until is not None:
+            return False
+        if work.receivers or work.requests or work.running.is_stopping or not work.window.is_empty or len(self.leases):
+            return False
+        return self._question is None and self._decoder.is_empty and not self._transport.get_write_buffer_size()
+
+    def plain_socket(self) -> int | None:
+        """The file descriptor, if frames go over it as they are."""
+        socket = self._transport.get_extra_info("socket")
+        is_plain = socket is not None and self._transport.get_extra_info("sslcontext") is None
+        return socket.fileno() if is_plain and not self._transport.is_closing() else None
+
+    def understands(self, options: PublishOptions) -> bool:
+        """The broker has the features for all these options."""
+        agreed = self.agreed
+        return (agreed.has_flow_control or FLOW_OPTIONS.isdisjoint(options)) and (agreed.has_0_1_1 or SET_OPTIONS.isdisjoint(options))
+
+    def lend(self, loan: Loan) -> None:
+        """Leaves the socket alone until `take_back`."""
+        self._transport.pause_reading()
+        self.loan = loan
+
+    def take_back(self) -> None:
+        """Ends the loan, if there is one. What a caller has read may end the session."""
+        loan = self.loan
+        if loan is not None:
+            # A signal handler finds the loan here for as long as the event loop may wait for its lock.
+            loan.recall()
+            self.loan = None
+            self._heard_at = self._said_at = self.answered_at = loan.answered_at
+            self._transport.resume_reading()
+            loan.hand_over()
+
+    def adopt(self, id: int, sent: SentPublish, unwritten: bytes, read: bytes) -> None:
+        """Goes on with a PUBLISH that a caller has begun."""
+        self._sent[id] = sent
+        self.publishing += 1
+        self.publishing_bytes += sent.batch.size
+        self._transport.write(unwritten)
+        if read:
+            self.data_received(read)
+
     # Writing.
 
     def _ask_who_is_there(self) -> None:
         """Any frame is an answer, and this one also says where the others are."""
-        self._question = self._next_id()
+        self._question = self.next_id()
         self._put(encode_frame(opcode.CLUSTER_STATUS, self._question, b""))
         self.wake()
 
@@ -296,6 +349,7 @@ class Session(asyncio.Protocol):
         self._write()
 
     def _write(self) -> None:
+        self.take_back()
         if self.is_over:
             return
         self.pumped_at = monotonic()
@@ -363,7 +417,7 @@ class Session(asyncio.Protocol):
                 batch = without_flow_control(self.work, batch)
             if batch is None:
                 continue
-            payload = queue.payload(batch)
+            payload = queue.payload([entry.item for entry in batch.entries], batch.atomic)
             if len(payload) + 4 > agreed.max_frame_bytes:
                 resolve_all(self.work, batch.entries, too_large(len(payload), agreed.max_frame_bytes - 4))
                 continue
@@ -398,12 +452,13 @@ class Session(asyncio.Protocol):
                 self._finish(Exit("goaway", "the broker is going away", self._leader), self._transport.close)
 
     def _send(self, code: int, payload: bytes, sent: Sent) -> int:
-        id = self._next_id()
+        id = self.next_id()
         self._sent[id] = sent
         self._put(encode_frame(code, id, payload))
         return id
 
-    def _next_id(self) -> int:
+    def next_id(self) -> int:
+        """A request id that is not in use."""
         while True:
             self._last_id = 1 if self._last_id >= REQUEST_ID_MAX else self._last_id + 1
             if self._last_id not in self._sent:
@@ -550,6 +605,7 @@ class Session(asyncio.Protocol):
             self._timer = self._loop.call_later(max(0.0, due - monotonic()), self._tick)
 
     def _tick(self) -> None:
+        self.take_back()
         now = monotonic()
         self._timer = None
         self._timer_at = float("inf")
@@ -584,6 +640,7 @@ class Session(asyncio.Protocol):
     # The end.
 
     def _finish(self, how: Exit, close: Callable[[], None]) -> None:
+        self.take_back()
         if self.is_over:
             return
         self._warn_if_blocked(monotonic())

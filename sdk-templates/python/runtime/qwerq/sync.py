@@ -1,6 +1,7 @@
 """The client for programs without an event loop: scripts, Django, notebooks. Each call waits for its result.
 
-It is the other client in a thread of its own, so all that is said there holds here. Any number of threads may share one.
+It is the other client in a thread of its own, so all that is said there holds here. Any number of threads may share one. Only a lone
+caller that publishes stays in its own thread; see `loan`.
 """
 
 from __future__ import annotations
@@ -198,7 +199,7 @@ class SyncQueue(Generic[T]):
 
     def publish(self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> Published:
         """Publishes one message and returns when it is durable."""
-        return self._client._background().run(lambda client: self._on(client).publish(message, timeout=timeout, **options), timeout)
+        return self._client._background().publish(self._on, message, timeout, options)
 
     def publish_all(self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> list[Published]:
         """Publishes many and returns when all are durable. Raises BatchError when some are refused."""

@@ -6,8 +6,11 @@ import asyncio
 import json
 import os
 import shutil
+import socket
+import ssl
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,6 +18,10 @@ from time import monotonic
 from typing import Any
 
 import pytest
+
+from qwerq import opcode, wire
+from qwerq.codec import encode
+from qwerq.frame import FRAME_BYTES_DEFAULT, FrameDecoder, encode_frame
 
 REPOSITORY = Path(__file__).parents[4]
 WAIT_TIMEOUT = 60.0
@@ -65,6 +72,31 @@ def broker(folder: Path, steps: list[dict[str, Any]]) -> Generator[Playing]:
         yield address
         playing.stdin.close()
         assert playing.wait() == 0
+
+
+@contextmanager
+def storing(context: ssl.SSLContext | None) -> Generator[tuple[int, threading.Event]]:
+    """Confirms each PUBLISH of one message on one connection. Gives its port, and an event that each heartbeat sets."""
+    heartbeat = threading.Event()
+
+    def answer() -> None:
+        plain, decoder = server.accept()[0], FrameDecoder(FRAME_BYTES_DEFAULT)
+        with plain if context is None else context.wrap_socket(plain, server_side=True) as connection:
+            while data := connection.recv(4096):
+                decoder.push(data)
+                while (frame := decoder.next()) is not None:
+                    if frame.opcode == opcode.HELLO:
+                        connection.sendall(encode_frame(opcode.HELLO_ACK, None, encode(wire.HelloAck(protocol=1))))
+                    elif frame.opcode == opcode.PUBLISH:
+                        connection.sendall(encode_frame(opcode.PUBLISH_ACK, frame.request_id, b"\x0a\x00"))
+                    elif frame.opcode == opcode.HEARTBEAT:
+                        heartbeat.set()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        thread = threading.Thread(target=answer, daemon=True)
+        thread.start()
+        yield server.getsockname()[1], heartbeat
+        thread.join()
 
 
 def script(text: str, address: str) -> subprocess.CompletedProcess[str]:

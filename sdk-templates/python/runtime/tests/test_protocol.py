@@ -124,7 +124,7 @@ def read_by_hand(code: str, fields: dict[str, Any], frame: Frame) -> None:
         queue = PublishQueue(fields["queue"], base64.b64decode(fields.get("contract", "")))
         items = [encode_item(base64.b64decode(item.get("payload", "")), options_of(item), None) for item in fields["items"]]
         batch = Batch([Receipt(queue, item, False, 0, 0) for item in items], atomic=fields.get("atomic", False))
-        assert queue.payload(batch) == frame.payload
+        assert queue.payload([entry.item for entry in batch.entries], batch.atomic) == frame.payload
     elif MESSAGES[code] == "Settle":
         say = Say(
             frame.opcode,

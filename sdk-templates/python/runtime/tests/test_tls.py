@@ -12,9 +12,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support import storing
 
 import qwerq
-from qwerq import opcode, wire
+from qwerq import loan, opcode, wire
 from qwerq.codec import encode
 from qwerq.frame import encode_frame
 
@@ -51,6 +52,17 @@ async def greeting(context: ssl.SSLContext | None) -> AsyncGenerator[int]:
         yield server.sockets[0].getsockname()[1]
     finally:
         server.close()
+
+
+def test_a_lone_blocking_caller_writes_nothing_past_tls(certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(loan, "STREAK", 1)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*certificate)
+    trusting = ssl.create_default_context(cafile=certificate[0])
+    with storing(context) as (port, _), qwerq.SyncClient(f"127.0.0.1:{port}", tls=trusting, tls_server_name="localhost") as client:
+        for _ in range(3):
+            client.queue("notes").publish(b"x")
+            assert client._background()._loan is None
 
 
 def test_the_authorities_are_those_of_the_environment_or_of_the_program(
