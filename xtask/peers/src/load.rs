@@ -13,9 +13,6 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::brokers::{Broker, Receipt};
 
-/// Messages a second of [`Kind::Latency`].
-const RATE: u32 = 20_000;
-
 const WARM_UP: Duration = Duration::from_millis(500);
 
 /// How long each number of batches is tried.
@@ -37,23 +34,39 @@ enum Kind {
     Publish,
     /// Another connection consumes and acknowledges meanwhile.
     RoundTrip,
-    /// Publishes at [`RATE`].
-    Latency,
+    /// Publishes so many messages a second, and measures the time to their acknowledgement.
+    Latency(u32),
+    /// The same with a consumer, and the time to their delivery.
+    Delivery(u32),
 }
 
-pub const LOADS: [Load; 6] = [
+impl Kind {
+    fn rate(self) -> Option<u32> {
+        match self {
+            Kind::Latency(rate) | Kind::Delivery(rate) => Some(rate),
+            Kind::Publish | Kind::RoundTrip => None,
+        }
+    }
+
+    fn has_consumer(self) -> bool {
+        matches!(self, Kind::RoundTrip | Kind::Delivery(_))
+    }
+}
+
+pub const LOADS: [Load; 7] = [
     Load { name: "publish, 1 in flight", kind: Kind::Publish, window: 1, payload_bytes: 256 },
     Load { name: "publish, 256 in flight", kind: Kind::Publish, window: 256, payload_bytes: 256 },
     Load { name: "publish, 1,024 in flight", kind: Kind::Publish, window: 1_024, payload_bytes: 256 },
     Load { name: "publish, deliver, acknowledge", kind: Kind::RoundTrip, window: 1_024, payload_bytes: 256 },
     Load { name: "publish of 4 KiB", kind: Kind::Publish, window: 1_024, payload_bytes: 4_096 },
-    Load { name: "p50 / p99 at 20,000 a second", kind: Kind::Latency, window: 1_024, payload_bytes: 256 },
+    Load { name: "p50 / p99 at 20,000 a second", kind: Kind::Latency(20_000), window: 1_024, payload_bytes: 256 },
+    Load { name: "to delivery at 1,000 a second", kind: Kind::Delivery(1_000), window: 1_024, payload_bytes: 256 },
 ];
 
 #[derive(Clone, Copy)]
 pub enum Figure {
     PerSecond(f64),
-    /// Milliseconds from due to acknowledged. Infinite if the broker did not keep up with the rate.
+    /// Milliseconds from due to acknowledged or delivered. Infinite if the broker did not keep up with the rate.
     Latency {
         p50: f64,
         p99: f64,
@@ -77,7 +90,7 @@ struct Order {
     note: String,
 }
 
-/// A batch: the numbers of its messages, and how long after the start it was acknowledged.
+/// A batch: the numbers of its messages, and how long after the start it was acknowledged or delivered.
 type Acknowledged = (Range<u32>, Duration);
 
 /// Warms the broker on `port` up, and returns a figure for each of [`LOADS`].
@@ -86,9 +99,9 @@ type Acknowledged = (Range<u32>, Duration);
 pub async fn run_all<B: Broker>(port: u16, duration: Duration, plan: &mut Vec<u32>) -> Result<Vec<Figure>> {
     LOADS[2].run_in_time::<B>(port, 4, WARM_UP).await.context("warming up")?;
     let mut figures = Vec::new();
-    // The latency comes first: a broker may still be freeing the files of a large backlog when the next load begins.
-    let [rates @ .., latency] = &LOADS;
-    for (index, load) in [latency].into_iter().chain(rates).enumerate() {
+    // The latencies come first: a broker may still be freeing the files of a large backlog when the next load begins.
+    let [rates @ .., latency, delivery] = &LOADS;
+    for (index, load) in [latency, delivery].into_iter().chain(rates).enumerate() {
         if plan.len() == index {
             plan.push(load.best_batches::<B>(port).await.context(load.name)?);
         }
@@ -96,7 +109,7 @@ pub async fn run_all<B: Broker>(port: u16, duration: Duration, plan: &mut Vec<u3
         eprintln!("  {:<30} {figure:>16}   batches in flight: {:<4} client's core: {:.0}% busy", load.name, plan[index], busy * 100.0);
         figures.push(figure);
     }
-    figures.rotate_left(1);
+    figures.rotate_left(2);
     Ok(figures)
 }
 
@@ -106,7 +119,7 @@ impl Load {
     async fn best_batches<B: Broker>(&self, port: u16) -> Result<u32> {
         let candidates: &[u32] = match self.kind {
             _ if self.window == 1 => return Ok(1),
-            Kind::Latency => &[1, 2, 8, 64],
+            Kind::Latency(_) | Kind::Delivery(_) => &[1, 2, 8, 64],
             Kind::Publish | Kind::RoundTrip => &[1, 2, 4, 8],
         };
         let mut best = (1, f64::INFINITY);
@@ -133,28 +146,32 @@ impl Load {
         let (publisher, consumer) = (B::connect(port).await?, B::connect(port).await?);
         publisher.create_queue().await?;
         let (started, worked) = (Instant::now(), processor_seconds());
-        let acknowledged = match self.kind {
-            Kind::RoundTrip => self.round_trip(&publisher, &consumer, batches, duration).await?,
-            Kind::Publish | Kind::Latency => self.publish(&publisher, batches, duration).await?,
+        let acknowledged = if self.kind.has_consumer() {
+            self.round_trip(&publisher, &consumer, batches, duration).await?
+        } else {
+            self.publish(&publisher, batches, started, duration).await?
         };
         let (seconds, messages) = (started.elapsed().as_secs_f64(), count(&acknowledged));
         let busy = (processor_seconds() - worked) / seconds;
         consumer.close().await?;
-        expect_backlog(&publisher, if self.kind == Kind::RoundTrip { 0 } else { messages }).await?;
+        expect_backlog(&publisher, if self.kind.has_consumer() { 0 } else { messages }).await?;
         publisher.delete_queue().await?;
         publisher.close().await?;
-        Ok((if self.kind == Kind::Latency { latency(&acknowledged, duration) } else { Figure::PerSecond(messages as f64 / seconds) }, busy))
+        Ok((self.kind.rate().map_or(Figure::PerSecond(messages as f64 / seconds), |rate| latency(&acknowledged, rate, duration)), busy))
     }
 
     /// Sends for `duration` with at most `batches` in flight, and waits until all is acknowledged.
-    async fn publish<B: Broker>(&self, broker: &B, batches: u32, duration: Duration) -> Result<Vec<Acknowledged>> {
+    async fn publish<B: Broker>(&self, broker: &B, batches: u32, started: Instant, duration: Duration) -> Result<Vec<Acknowledged>> {
         let payload = self.payload();
         let (window, places) = (Arc::new(Semaphore::new(self.window as usize)), Arc::new(Semaphore::new(batches as usize)));
         let (mut receipts, mut acknowledged) = (JoinSet::new(), Vec::new());
-        let (started, mut sent) = (Instant::now(), 0);
+        let mut sent = 0;
         while started.elapsed() < duration {
             let place = places.clone().acquire_owned().await?;
-            let wanted = if self.kind == Kind::Latency { wait_until_due(started, sent).await? } else { self.window / batches };
+            let wanted = match self.kind.rate() {
+                Some(rate) => wait_until_due(started, rate, sent).await?,
+                None => self.window / batches,
+            };
             let count = wanted.min(self.window).min(B::BATCH_MAX);
             let room = window.clone().acquire_many_owned(count).await?;
             let receipt = broker.publish(&payload, count).await?;
@@ -174,25 +191,27 @@ impl Load {
         Ok(acknowledged)
     }
 
-    /// Publishes while `consumer` consumes, and waits until it has settled each message.
+    /// Publishes while `consumer` consumes, and waits until it has settled each message. Returns the batches as they were delivered.
     async fn round_trip<B: Broker>(&self, publisher: &B, consumer: &B, batches: u32, duration: Duration) -> Result<Vec<Acknowledged>> {
         let (sender, mut confirmations) = mpsc::unbounded_channel();
+        let started = Instant::now();
         let consuming = consumer.consume(|count, receipt: Receipt| {
-            sender.send((count, tokio::spawn(receipt))).expect("the receiver lives as long as the consumer");
+            sender.send((count, started.elapsed(), tokio::spawn(receipt))).expect("the receiver lives as long as the consumer");
         });
         let publishing = async {
-            let acknowledged = self.publish(publisher, batches, duration).await?;
-            let (published, mut settled) = (count(&acknowledged), 0);
+            let published = count(&self.publish(publisher, batches, started, duration).await?);
+            let (mut delivered, mut settled) = (Vec::new(), 0);
             while settled < published {
-                let (count, receipt) = confirmations.recv().await.expect("the sender lives as long as the publisher");
+                let (count, at, receipt) = confirmations.recv().await.expect("the sender lives as long as the publisher");
                 receipt.await??;
+                delivered.push((settled as u32..(settled + count) as u32, at));
                 settled += count;
             }
             ensure!(settled == published, "{published} messages were published, and {settled} delivered");
-            Ok(acknowledged)
+            Ok(delivered)
         };
         tokio::select! {
-            acknowledged = publishing => acknowledged,
+            delivered = publishing => delivered,
             ended = consuming => ended.and_then(|()| bail!("the broker ended the subscription")),
         }
     }
@@ -210,23 +229,24 @@ fn count(batches: &[Acknowledged]) -> usize {
     batches.iter().map(|(numbers, _)| numbers.len()).sum()
 }
 
-/// How long after the start a message of [`Kind::Latency`] is due.
-fn due(number: u32) -> Duration {
-    Duration::from_secs(1) * number / RATE
+/// How long after the start a message is due at `rate` a second.
+fn due(number: u32, rate: u32) -> Duration {
+    Duration::from_secs(1) * number / rate
 }
 
 /// Waits until message `next` is due, and returns how many are. A thread sleeps, because the timers of tokio count in milliseconds.
-async fn wait_until_due(started: Instant, next: u32) -> Result<u32> {
-    if let Some(left) = due(next).checked_sub(started.elapsed()) {
+async fn wait_until_due(started: Instant, rate: u32, next: u32) -> Result<u32> {
+    if let Some(left) = due(next, rate).checked_sub(started.elapsed()) {
         spawn_blocking(move || std::thread::sleep(left)).await?;
     }
-    Ok(((started.elapsed().as_secs_f64() * f64::from(RATE)) as u32).saturating_sub(next) + 1)
+    Ok(((started.elapsed().as_secs_f64() * f64::from(rate)) as u32).saturating_sub(next) + 1)
 }
 
 /// Each message counts from the time at which it was due, so a stall shows in all that waited for it.
-fn latency(batches: &[Acknowledged], duration: Duration) -> Figure {
-    let mut waits: Vec<_> = batches.iter().flat_map(|(numbers, at)| numbers.clone().map(|number| at.saturating_sub(due(number)))).collect();
-    if (waits.len() as f64) < 0.9 * f64::from(RATE) * duration.as_secs_f64() {
+fn latency(batches: &[Acknowledged], rate: u32, duration: Duration) -> Figure {
+    let mut waits: Vec<_> =
+        batches.iter().flat_map(|(numbers, at)| numbers.clone().map(|number| at.saturating_sub(due(number, rate)))).collect();
+    if (waits.len() as f64) < 0.9 * f64::from(rate) * duration.as_secs_f64() {
         return Figure::Latency { p50: f64::INFINITY, p99: f64::INFINITY };
     }
     waits.sort_unstable();

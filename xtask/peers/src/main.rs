@@ -1,11 +1,13 @@
 //! `cargo xtask peers`: the same loads against QWER-Q, Redis, NATS and RabbitMQ, in turns. It runs on Linux.
 //!
-//! [`load`] measures and knows no broker. [`brokers`] says how each is installed, started and used. [`report`] writes the figures down.
+//! [`load`] measures and knows no broker. [`brokers`] says how each is installed, started and used. [`jobs`] compares libraries for jobs.
+//! [`report`] writes the figures down.
 
 mod brokers;
 #[path = "../../../tests/support/cargo.rs"]
 mod cargo;
 mod chart;
+mod jobs;
 mod load;
 mod machine;
 mod report;
@@ -25,7 +27,7 @@ use crate::report::Column;
 
 /// Measures QWER-Q beside other brokers, and renews the table in docs/performance.md and its chart.
 ///
-/// The first run installs the servers into target/peers. That needs micromamba and Go 1.26.
+/// The first run installs the servers into target/peers. That needs micromamba, Go 1.26, npm and Python 3.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask peers")]
 struct Args {
@@ -38,7 +40,7 @@ struct Args {
     /// How often each load runs; the median counts
     #[arg(long, value_name = "N", default_value = "3")]
     rounds: NonZeroUsize,
-    /// Measure only these, and leave the docs as they are
+    /// Measure only these, and leave the docs as they are. Jobs are measured if qwer-q and redis are among them
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<Peer>,
 }
@@ -73,6 +75,11 @@ async fn compare(args: &Args) -> Result<()> {
             peer.install(&setup.home.join("servers"), args.binary.as_deref()).await.with_context(|| format!("cannot install {peer}"))?;
         columns.push(Column { peer, installed, plan: Vec::new(), rounds: Vec::new() });
     }
+    let program = |peer| columns.iter().find(|column| column.peer == peer).map(|column| column.installed.program.clone());
+    let for_jobs = match program(Peer::QwerQ).zip(program(Peer::Redis)) {
+        Some(servers) => Some((servers, jobs::install(&setup.home).await.context("cannot install the libraries for jobs")?)),
+        None => None,
+    };
     let machine = machine::describe(&setup.home).await?;
     for round in 0..args.rounds.get() {
         // Each round begins with another broker, so none always follows the same one.
@@ -83,7 +90,11 @@ async fn compare(args: &Args) -> Result<()> {
             rounds.push(peer.measure(&installed.program, &setup, plan).await.with_context(|| format!("{peer} failed"))?);
         }
     }
-    let section = report::section(&columns, &machine, args.duration);
+    let jobs = match for_jobs {
+        Some(((qwer_q, redis), languages)) => Some(jobs::compare(&languages, &qwer_q, &redis, &setup, args.rounds.get()).await?),
+        None => None,
+    };
+    let section = report::section(&columns, jobs.as_deref(), &machine, args.duration);
     println!("{section}");
     if args.only.is_empty() {
         report::renew(&root().join("docs/performance.md"), &section)?;

@@ -24,17 +24,17 @@ pub struct Column {
 
 impl Column {
     pub fn median(&self, load: usize) -> Figure {
-        let median = |value: fn(Figure) -> f64| {
-            let mut values: Vec<f64> = self.rounds.iter().map(|round| value(round[load])).collect();
-            values.sort_by(f64::total_cmp);
-            values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
-        };
-        let (first, last) = (median(|figure| figure.values()[0]), median(|figure| figure.values()[1]));
+        let [first, last] = [0, 1].map(|index| median(self.rounds.iter().map(|round| round[load].values()[index]).collect()));
         match self.rounds[0][load] {
             Figure::PerSecond(_) => Figure::PerSecond(first),
             Figure::Latency { .. } => Figure::Latency { p50: first, p99: last },
         }
     }
+}
+
+pub fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
 }
 
 impl Figure {
@@ -67,8 +67,8 @@ pub fn rounded(value: f64) -> String {
     text
 }
 
-/// The table with its versions and its machine, in Markdown.
-pub fn section(columns: &[Column], machine: &str, duration: Duration) -> String {
+/// The table with its versions, that of the jobs, and the machine, in Markdown.
+pub fn section(columns: &[Column], jobs: Option<&str>, machine: &str, duration: Duration) -> String {
     let row = |name: &str, cell: &dyn Fn(&Column) -> String| {
         format!("| {name} | {} |\n", columns.iter().map(cell).collect::<Vec<_>>().join(" | "))
     };
@@ -78,6 +78,7 @@ pub fn section(columns: &[Column], machine: &str, duration: Duration) -> String 
         text += &row(load.name, &|column| column.median(index).to_string());
     }
     text += &row("client library", &|column| library(column.peer.library()));
+    text.extend(jobs.map(|table| format!("\n{table}")));
     let (rounds, duration) = (columns[0].rounds.len(), humantime::format_duration(duration));
     text + &format!("\nEach figure is the median of `--rounds {rounds}` with `--duration {duration}`.\nThe machine: {machine}\n")
 }

@@ -2,9 +2,9 @@
 
 mod install;
 mod nats;
-mod qwer_q;
+pub mod qwer_q;
 mod rabbitmq;
-mod redis;
+pub mod redis;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -46,7 +46,8 @@ pub trait Broker: Sized {
 
     async fn publish(&self, payload: &Bytes, count: u32) -> Result<Receipt>;
 
-    /// Acknowledges whatever comes, and tells `settled` the size of each batch. Returns only if the subscription ends.
+    /// Acknowledges whatever comes, and tells `settled` the size of each batch when it arrives. Returns only if the
+    /// subscription ends.
     async fn consume(&self, settled: impl Fn(usize, Receipt)) -> Result<()>;
 
     /// The broker's count of the messages that no consumer has acknowledged.

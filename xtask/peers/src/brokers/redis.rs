@@ -12,6 +12,7 @@ use redis::aio::MultiplexedConnection;
 use redis::io::tcp::TcpSettings;
 use redis::streams::StreamInfoGroupsReply;
 use redis::{AsyncConnectionConfig, Client, IntoConnectionInfo, Value, cmd, pipe};
+use tokio::sync::oneshot;
 
 use super::{Broker, GROUP, PREFETCH, QUEUE, Receipt};
 use crate::server::isolated;
@@ -20,6 +21,13 @@ pub struct Redis(MultiplexedConnection);
 
 /// The reply to `XREADGROUP`: streams, each with the ids and fields of its entries.
 type Streams = Option<Vec<(Value, Vec<(String, Value)>)>>;
+
+impl Redis {
+    /// Changes when the server on `port` syncs.
+    pub async fn set_appendfsync(port: u16, policy: &str) -> Result<()> {
+        Ok(cmd("CONFIG").arg(&["SET", "appendfsync", policy]).exec_async(&mut Redis::connect(port).await?.0).await?)
+    }
+}
 
 impl Broker for Redis {
     const READY: &str = "Ready to accept connections";
@@ -57,8 +65,9 @@ impl Broker for Redis {
     async fn consume(&self, settled: impl Fn(usize, Receipt)) -> Result<()> {
         let (mut connection, mut ids) = (self.0.clone(), Vec::<String>::new());
         loop {
-            let mut request = pipe();
+            let (mut request, (confirm, confirmed)) = (pipe(), oneshot::channel());
             if !ids.is_empty() {
+                settled(ids.len(), Box::pin(async { Ok(confirmed.await?) }));
                 request.cmd("XACK").arg(&[QUEUE, GROUP]).arg(&ids).ignore();
             }
             request.cmd("XREADGROUP").arg(&["GROUP", GROUP, "consumer", "COUNT"]).arg(PREFETCH);
@@ -66,7 +75,8 @@ impl Broker for Redis {
                 request.arg(&["BLOCK", "0"]);
             }
             let (streams,): (Streams,) = request.arg(&["STREAMS", QUEUE, ">"]).query_async(&mut connection).await?;
-            settled(ids.len(), Box::pin(async { Ok(()) }));
+            // Nobody listens if nothing was acknowledged.
+            let _ = confirm.send(());
             ids = streams.into_iter().flatten().flat_map(|(_, entries)| entries).map(|(id, _)| id).collect();
         }
     }
