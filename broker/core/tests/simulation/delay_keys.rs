@@ -299,14 +299,5 @@ impl World {
 
 #[test]
 fn a_cancel_that_answers_removed_is_never_followed_by_a_delivery() {
-    if let Some(seed) = super::variable("QWERQ_SIM_SEED") {
-        World::run(seed);
-        return;
-    }
-    let run = |seed| {
-        std::panic::catch_unwind(|| World::run(seed))
-            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of delay keys; replay it with QWERQ_SIM_SEED={seed}"))
-    };
-    let happened: BTreeSet<_> = (0..SEEDS).flat_map(run).collect();
-    assert_eq!(happened.len(), 6, "each rare case happens: {happened:?}");
+    super::run_small("delay keys", SEEDS, 6, World::run);
 }

@@ -20,6 +20,8 @@ mod ties;
 mod together;
 mod world;
 
+use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,6 +40,20 @@ fn run(seed: u64, trace: bool) -> Result<world::Covered, String> {
     catch_unwind(AssertUnwindSafe(|| World::new(seed, trace).run())).map_err(|panic| {
         panic.downcast_ref::<String>().cloned().or(panic.downcast_ref::<&str>().map(|s| s.to_string())).unwrap_or_default()
     })
+}
+
+/// Runs at least so many seeds of a small simulation. `run` returns the rare cases that have happened, and all of them must.
+fn run_small<T: Ord + Debug>(subject: &str, seeds: u64, rare_cases: usize, run: fn(u64) -> BTreeSet<T>) {
+    if let Some(seed) = variable("QWERQ_SIM_SEED") {
+        run(seed);
+        return;
+    }
+    let run = |seed| {
+        catch_unwind(|| run(seed))
+            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of {subject}; replay it with QWERQ_SIM_SEED={seed}"))
+    };
+    let happened: BTreeSet<T> = (0..variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(seeds)).flat_map(run).collect();
+    assert_eq!(happened.len(), rare_cases, "each rare case happens: {happened:?}");
 }
 
 #[test]

@@ -427,14 +427,5 @@ impl World {
 
 #[test]
 fn each_ending_has_one_record_until_retention_takes_it() {
-    if let Some(seed) = super::variable("QWERQ_SIM_SEED") {
-        World::run(seed);
-        return;
-    }
-    let run = |seed| {
-        std::panic::catch_unwind(|| World::run(seed))
-            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of records; replay it with QWERQ_SIM_SEED={seed}"))
-    };
-    let happened: BTreeSet<_> = (0..super::variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(SEEDS)).flat_map(run).collect();
-    assert_eq!(happened.len(), 9, "each rare case happens: {happened:?}");
+    super::run_small("records", SEEDS, 9, World::run);
 }

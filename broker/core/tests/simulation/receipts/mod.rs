@@ -450,14 +450,5 @@ impl World {
 
 #[test]
 fn receipts_settle_only_their_own_deliveries_and_runs_keep_their_order() {
-    if let Some(seed) = super::variable("QWERQ_SIM_SEED") {
-        World::run(seed);
-        return;
-    }
-    let run = |seed| {
-        std::panic::catch_unwind(|| World::run(seed))
-            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of receipts; replay it with QWERQ_SIM_SEED={seed}"))
-    };
-    let happened: BTreeSet<_> = (0..super::variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(SEEDS)).flat_map(run).collect();
-    assert_eq!(happened.len(), 13, "each rare case happens: {happened:?}");
+    super::run_small("receipts", SEEDS, 13, World::run);
 }

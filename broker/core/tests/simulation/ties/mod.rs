@@ -420,14 +420,5 @@ impl World {
 
 #[test]
 fn latest_times_unique_keys_and_parts_hold_through_any_crash() {
-    if let Some(seed) = super::variable("QWERQ_SIM_SEED") {
-        World::run(seed);
-        return;
-    }
-    let run = |seed| {
-        std::panic::catch_unwind(|| World::run(seed))
-            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of ties; replay it with QWERQ_SIM_SEED={seed}"))
-    };
-    let happened: BTreeSet<_> = (0..SEEDS).flat_map(run).collect();
-    assert_eq!(happened.len(), 14, "each rare case happens: {happened:?}");
+    super::run_small("ties", SEEDS, 14, World::run);
 }

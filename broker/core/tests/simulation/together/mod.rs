@@ -406,14 +406,5 @@ impl World {
 
 #[test]
 fn with_all_features_no_message_record_or_last_step_is_lost_or_doubled() {
-    if let Some(seed) = super::variable("QWERQ_SIM_SEED") {
-        World::run(seed);
-        return;
-    }
-    let run = |seed| {
-        std::panic::catch_unwind(|| World::run(seed))
-            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of the features together; replay it with QWERQ_SIM_SEED={seed}"))
-    };
-    let happened: BTreeSet<_> = (0..super::variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(SEEDS)).flat_map(run).collect();
-    assert_eq!(happened.len(), 12, "each rare case happens: {happened:?}");
+    super::run_small("the features together", SEEDS, 12, World::run);
 }
