@@ -303,8 +303,8 @@ class Session(asyncio.Protocol):
     def plain_socket(self) -> int | None:
         """The file descriptor, if frames go over it as they are."""
         socket = self._transport.get_extra_info("socket")
-        is_plain = socket is not None and self._transport.get_extra_info("sslcontext") is None
-        return socket.fileno() if is_plain and not self._transport.is_closing() else None
+        is_plain = self._transport.get_extra_info("sslcontext") is None
+        return socket.fileno() if socket is not None and is_plain and not self._transport.is_closing() else None
 
     def understands(self, options: PublishOptions) -> bool:
         """The broker has the features for all these options."""

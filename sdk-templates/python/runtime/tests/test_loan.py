@@ -191,7 +191,10 @@ def signal_at(step: int, handle: Callable[[], object]) -> Generator[list[None]]:
                 signal.raise_signal(signal.SIGUSR1)
         return trace if frame.f_code.co_filename == loan.__file__ else None
 
-    before, tracing = signal.signal(signal.SIGUSR1, lambda *_: handle()), sys.gettrace()
+    def on_signal(_number: int, _frame: FrameType | None) -> None:
+        handle()
+
+    before, tracing = signal.signal(signal.SIGUSR1, on_signal), sys.gettrace()
     sys.settrace(trace)
     try:
         yield lines
@@ -211,6 +214,7 @@ def test_a_signal_handler_may_publish_or_raise_at_any_line(tmp_path: Path, accep
                 raise error()
             notes.publish(b"inner")
 
+        step = 0
         for step in range(1, 1000):
             # The answer to an interrupted publish may be on its way.
             while not is_lent(client) or not getattr(client._background()._loan, "_socket", None):
