@@ -63,6 +63,10 @@ fn nack_release_extend_and_reject_do_what_their_names_say() {
     assert_eq!(post(&broker, "/api/v1/queues/q/nack", &nack).ok()["settled"], 1);
     let second = fetch(&broker, &json!({"wait_ms": 10_000})).remove(0);
     assert_eq!(second["attempt"], 2);
+    let mut with_result = lease(&second);
+    with_result["result"] = json!({"payload_text": "done"});
+    let refused = post(&broker, "/api/v1/queues/q/release", &with_result);
+    assert!(refused.status == 400 && refused.text().contains("a release takes no result"), "{}", refused.text());
     assert_eq!(post(&broker, "/api/v1/queues/q/release", &lease(&second)).ok()["settled"], 1);
     let third = fetch(&broker, &json!({"wait_ms": 10_000})).remove(0);
     assert_eq!(third["attempt"], 2, "a release counts no attempt");

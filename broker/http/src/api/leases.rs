@@ -121,33 +121,19 @@ pub(crate) trait Settlement {
     fn into_parts(self) -> (Vec<String>, wire::Settle);
 }
 
-/// Leases to acknowledge.
+/// Leases to acknowledge or to release.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AckRequest {
     /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
-    /// With exactly one lease: the result, which the record of the message keeps.
+    /// Only in an ack of exactly one lease: the result, which the record of the message keeps.
     result: Option<NewResult>,
 }
 
 impl Settlement for (Vec<String>, wire::Settle) {
     fn into_parts(self) -> (Vec<String>, wire::Settle) {
         self
-    }
-}
-
-/// Leases to release.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ReleaseRequest {
-    /// The `lease_id` of each fetched message.
-    lease_ids: Vec<String>,
-}
-
-impl Settlement for ReleaseRequest {
-    fn into_parts(self) -> (Vec<String>, wire::Settle) {
-        (self.lease_ids, wire::Settle::default())
     }
 }
 
@@ -288,11 +274,15 @@ pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleA
 /// They count no attempt.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/release", tag = "messages", params(("queue" = String, Path, description = "Its name")),
-    request_body = ReleaseRequest,
+    request_body = AckRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
-pub(crate) async fn release(leases: Leases<ReleaseRequest>) -> Result<Json<SettleAnswer>, Problem> {
-    leases.settle(op::Release).await
+pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
+    let Leases { session, queue, request: AckRequest { lease_ids, result } } = leases;
+    if result.is_some() {
+        return Err(Problem::new(ErrorCode::InvalidArgument, "a release takes no result; acknowledge the message to keep one"));
+    }
+    Leases { session, queue, request: (lease_ids, wire::Settle::default()) }.settle(op::Release).await
 }
 
 /// Extend leases
