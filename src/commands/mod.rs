@@ -48,7 +48,7 @@ pub(crate) use help::command_line;
 const EXIT_CODES: &str = "\
 `qwer-q COMMAND --help` shows the flags and examples of a command.
 
-Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 cannot reach the broker; `status --check` and `apply --dry-run` add 4, `gen verify` 4 and 5
+Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 cannot reach the broker; `status --check`, `outbox status --check` and `apply --dry-run` add 4, `gen verify` 4 and 5
 
 Examples:
   qwer-q serve

@@ -44,10 +44,8 @@ pub(super) struct Sought {
     /// Continue with this queue.
     queue: String,
     /// Ignored. Earlier versions continued in that queue before this position.
-    #[expect(dead_code, reason = "the released OpenAPI document has it")]
     before: String,
     /// Ignored. Earlier versions continued in that queue after this delayed message.
-    #[expect(dead_code, reason = "the released OpenAPI document has it")]
     after: String,
 }
 

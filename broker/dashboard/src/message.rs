@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq_broker::quantity;
 use qwerq_core::MessageId;
+use qwerq_json::id_text;
 use qwerq_proto::{name, wire};
 use serde::Serialize;
 
@@ -225,11 +226,6 @@ fn shortened(text: &str, chars: usize) -> String {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }
-}
-
-/// Formats a message's id.
-pub(super) fn id_text(id: &[u8]) -> String {
-    <[u8; 16]>::try_from(id).map_or_else(|_| String::new(), |id| MessageId(id).to_string())
 }
 
 /// Parses a message's id.

@@ -5,10 +5,11 @@
 
 use qwerq_broker::quantity::{count, counted};
 use qwerq_contracts::{Filter, Unknown};
+use qwerq_json::id_text;
 use qwerq_proto::{op, wire};
 
 use super::frame::ErrorPage;
-use super::message::{PageContracts, Readable, id_text, searched};
+use super::message::{PageContracts, Readable, searched};
 use super::state::State;
 use super::time::now_ms;
 use super::visit::Visit;

@@ -144,6 +144,12 @@ fn a_burst_comes_at_once_but_not_after_a_start() {
 }
 
 #[test]
+fn an_empty_lane_remembers_what_it_has_used_of_its_burst() {
+    let options = QueueOptions { lane_rate: Some(Rate { count: 1, span_ms: 1_000 }), lane_burst: 2, ..QueueOptions::default() };
+    check_with(options, "publish a:A; lease 30s; roomy 1; ack a; +1ms; publish b:A c:A d:A; mark; +1001ms", "a; b; c; mark; d");
+}
+
+#[test]
 fn a_fetch_gets_what_the_rate_has_left_unused_but_no_more_than_a_span_allows() {
     let steps =
         "publish a b c d e f g h i; receive 30s 9; mark; +800ms; receive 30s 9; mark; +300ms; receive 30s 9; mark; +300ms; receive 30s 9";
