@@ -1025,6 +1025,7 @@ pub struct QueueCreate {
     pub options: ::core::option::Option<QueueOptions>,
 }
 /// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueUpdate {
     /// The name of the queue.
@@ -1262,6 +1263,7 @@ pub struct GroupRequest {
 }
 /// CONTROL: pauses or resumes a queue, a group or a lane, or changes the own options of a group or a lane. Set one of `pause`, `resume` and
 /// `update`. A request that would change nothing is no error.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Control {
     /// The queue or stream.
