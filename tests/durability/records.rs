@@ -11,6 +11,7 @@ use crate::damage::{doctor, findings, places, spoil};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::done;
+use crate::support::find::{status_with, waiting};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::records::{endings, finish, keeping, message, records};
@@ -125,4 +126,26 @@ fn a_message_that_is_damaged_after_its_delivery_is_acknowledged_without_a_record
     let info = raw.info("q");
     assert_eq!((info.depth, info.records.map(|records| records.missed), raw.letters("q").len()), (0, Some(1), 1));
     assert!((broker.metric("qwerq_records_missed_total") - 1.0).abs() < 0.1);
+}
+
+#[test]
+fn a_message_that_is_damaged_later_stays_acknowledged_for_the_group_that_has_finished_it() {
+    let broker = &mut Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    raw.create("q", keeping());
+    assert!(["early", "late"].iter().all(|group| fetch(&mut raw, "q", group).is_empty()));
+    // A record leaves out so large a payload, so the damage hits only the message.
+    raw.publish_payloads("q", &[&[b"a large order".as_slice(), &[0; 20_000]].concat()]);
+    let [delivered] = &fetch(&mut raw, "q", "early")[..] else { panic!("one message waits") };
+    raw.ack(delivered);
+    broker.kill();
+    compact(broker.data());
+    damage(&broker.data().join("store"), "a large order");
+
+    let mut raw = restarted(broker);
+    until("it is a dead letter", || fetch(&mut raw, "q", "late").is_empty() && raw.letters("q").len() == 1);
+    let mut wait = |group: &str| status_with(&mut raw, wire::MessageStatus { group: group.to_owned(), ..waiting("q", &delivered.id) });
+    assert_eq!(wait("early").map(|status| status.outcome), Ok("acknowledged".to_owned()));
+    let failure = wait("late").expect_err("it has failed");
+    assert!(failure.message.contains("became a dead letter"), "{failure:?}");
 }

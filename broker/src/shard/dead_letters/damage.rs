@@ -140,13 +140,16 @@ pub(crate) fn replacing_entries(state: &State, wall: Millis, id: QueueId, lost: 
     steps
 }
 
-/// What arrives in place of a damaged message: its id, as far as that can be read, and what is wrong.
+/// What arrives in place of a damaged message: its id and the time of its publish, as far as these can be read, and what is wrong.
 fn substitute(queue: &str, seq: Option<u64>, damage: &Damage, now: Millis) -> MovedMessage {
-    let id = Fields::of(&damage.rest).id().map_or_else(|| MessageId::ulid(now, 0, QueueId(0), rand::random()), MessageId);
+    let fields = Fields::of(&damage.rest);
+    let id = fields.id().map_or_else(|| MessageId::ulid(now, 0, QueueId(0), rand::random()), MessageId);
+    // With a later time it would count as a newer message of that id, and hide the records of the groups that have finished it.
+    let published_at = Some(fields.published_at()).filter(|time| (1..=now).contains(time)).unwrap_or(now);
     let mut stored = Vec::new();
     Content {
         id,
-        published_at: now,
+        published_at,
         schema_version: 0,
         headers: std::iter::empty(),
         ordering_key: "",
