@@ -26,12 +26,17 @@ fn a_queue_is_made_looked_at_changed_emptied_and_deleted() {
 }
 
 #[test]
-fn a_purge_takes_its_choice_from_the_body_and_refuses_one_that_it_would_ignore() {
+fn a_purge_of_some_messages_never_removes_all_by_mistake() {
     let broker = Broker::start(&[]);
-    let path = "/api/v1/queues/jobs/purge";
+    let (all, path) = ("/api/v1/queues/jobs/purge", "/api/v1/queues/jobs/messages/purge");
     post(&broker, "/api/v1/queues/jobs/messages", &json!([{"payload_text": "a", "lane": "acme"}, {"payload_text": "b"}])).ok();
-    post(&broker, &format!("{path}?lane=acme"), &json!({})).problem(400, "invalid-argument");
-    post(&broker, path, &json!({"dry_run": true})).problem(400, "invalid-argument");
+    post(&broker, &format!("{all}?lane=acme"), &json!({})).problem(400, "invalid-argument");
+    post(&broker, all, &json!({"lane": "acme"})).problem(400, "invalid-argument");
+    post(&broker, &format!("{path}?dry_run=true"), &json!({"lane": "acme"})).problem(400, "invalid-argument");
+    // A program whose variable for the lane is not set sends one of these.
+    for body in [json!({}), json!({"lane": null}), json!({"dry_run": true})] {
+        post(&broker, path, &body).problem(400, "invalid-argument");
+    }
     post(&broker, path, &json!({"lane": "acme", "where": ""})).problem(400, "invalid-expression");
     assert_eq!(post(&broker, path, &json!({"lane": "acme", "dry_run": true})).ok(), json!({"purged": 1}));
     assert_eq!(get(&broker, "/api/v1/queues/jobs").ok()["depth"], 2);

@@ -14,7 +14,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::HttpState;
-use crate::extract::{JsonBody, Nothing, Path, Query, RawBody, Session, limit, parse};
+use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session, limit};
 use crate::problem::Problem;
 
 use super::searched;
@@ -26,7 +26,11 @@ const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, update, delete)).routes(routes!(purge))
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(info, create, update, delete))
+        .routes(routes!(purge))
+        .routes(routes!(purge_messages))
 }
 
 /// Asks for the controls of a queue, and makes its object.
@@ -168,8 +172,26 @@ pub(crate) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Which messages a purge removes. Without `lane` and `where` it removes all.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+/// Remove all messages of a queue
+///
+/// Delayed and leased ones too; groups, options and contract stay.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    request_body = Nothing,
+    responses((status = 200, description = "How many there were", body = Purged))
+)]
+pub(crate) async fn purge(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+    Query(_refused_unless_empty): Query<Nothing>,
+    NoBody: NoBody,
+) -> Result<Json<Purged>, Problem> {
+    let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
+    Ok(Json(Purged { purged: purged.messages, searched: None }))
+}
+
+/// Which messages a purge removes. Give `lane`, `where` or both.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PurgeChoice {
     /// Only the messages of this lane. Empty: the unnamed lane.
@@ -181,27 +203,21 @@ pub(crate) struct PurgeChoice {
     dry_run: Option<bool>,
 }
 
-/// Remove all or some messages of a queue
+/// Remove some messages of a queue
 ///
-/// Delayed and leased ones too; groups, options and contract stay. An empty object means all of them.
+/// Delayed and leased ones too. The broker refuses a body without `lane` and `where`.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/api/v1/queues/{queue}/messages/purge", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = PurgeChoice,
     responses((status = 200, description = "How many there were", body = Purged))
 )]
-pub(crate) async fn purge(
+pub(crate) async fn purge_messages(
     Session(mut session): Session,
     Path(name): Path<String>,
     Query(_refused_unless_empty): Query<Nothing>,
-    RawBody(body): RawBody,
+    JsonBody(PurgeChoice { lane, filter, dry_run }): JsonBody<PurgeChoice>,
 ) -> Result<Json<Purged>, Problem> {
-    // The choice is in the body, which an older broker refuses. It would ignore a query, and remove all messages.
-    let PurgeChoice { lane, filter, dry_run } = if body.is_empty() { PurgeChoice::default() } else { parse(&body)? };
     let dry_run = dry_run.unwrap_or(false);
-    if lane.is_none() && filter.is_none() && !dry_run {
-        let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
-        return Ok(Json(Purged { purged: purged.messages, searched: None }));
-    }
     let mut purge = wire::MessagesPurge { queue: name, lane, filter: searched::filter(filter)?, dry_run, cursor: None };
     let mut sum = Purged { purged: 0, searched: None };
     loop {

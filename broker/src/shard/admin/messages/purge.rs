@@ -67,7 +67,7 @@ fn check(queue: &Queue, request: &wire::MessagesPurge) -> Result<(), wire::Error
         return Err(ErrorCode::ReservedQueue.with(text).detail("queue", name));
     }
     match (&request.lane, request.filter.is_empty()) {
-        (None, true) => Err(ErrorCode::InvalidArgument.with("give a lane or a filter; QUEUE_PURGE removes all messages")),
+        (None, true) => Err(ErrorCode::InvalidArgument.with("give a lane or an expression, or purge the whole queue")),
         (Some(_), _) if queue.options.mode == Mode::Stream => {
             Err(ErrorCode::WrongMode.with(format!("`{name}` is a stream, which has no lanes; select its messages with a filter")))
         }
