@@ -195,6 +195,16 @@ pub(crate) fn run_all(steps: Vec<Step>) -> Result<()> {
     Ok(())
 }
 
+/// Runs a command, and returns what it prints.
+///
+/// # Errors
+/// When the command fails. The error has its stderr.
+pub(crate) fn output_of(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("starting {command:?}"))?;
+    ensure!(output.status.success(), "{command:?} ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8(output.stdout)?)
+}
+
 /// Whether `tool` is a file or stands in one of PATH's folders.
 pub(crate) fn is_installed(tool: &str) -> bool {
     find(tool).is_some()

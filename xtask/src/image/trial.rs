@@ -13,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use super::buildah::{Buildah, Config};
 use super::container::{Access, Container, Image};
 use super::folder;
+use crate::step::output_of;
 use crate::tally::Tally;
 
 /// Receipts that must have come before the broker is told to stop.
@@ -56,7 +57,7 @@ impl Trial<'_> {
         self.kept("it starts as PID 1 of its user", starts_as_its_user(&first, &self.image.config))?;
         self.kept("its health check finds it healthy", is_healthy(&first, &self.image.config))?;
         self.kept("it takes a message and gives it back", self.takes_and_gives(&first))?;
-        succeeded(&mut first.client(self.client, &["publish", "-q", "kept", "--body", "still here"])?)?;
+        output_of(&mut first.client(self.client, &["publish", "-q", "kept", "--body", "still here"])?)?;
         let receipts = self.stop_under_load(first);
         let receipts = self.kept("it stops under load, with 0, in less than 10 s", receipts)?;
 
@@ -78,8 +79,8 @@ impl Trial<'_> {
     }
 
     fn takes_and_gives(&self, container: &Container) -> Result<()> {
-        succeeded(&mut container.client(self.client, &["publish", "-q", "first", "--body", "hello"])?)?;
-        let consumed = succeeded(&mut container.client(self.client, &["consume", "-q", "first", "-n", "1"])?)?;
+        output_of(&mut container.client(self.client, &["publish", "-q", "first", "--body", "hello"])?)?;
+        let consumed = output_of(&mut container.client(self.client, &["consume", "-q", "first", "-n", "1"])?)?;
         // Without a contract a payload is printed in base64.
         ensure!(consumed.contains("\"aGVsbG8=\""), "{consumed}");
         Ok(())
@@ -99,7 +100,7 @@ impl Trial<'_> {
 
     fn has_all(&self, container: &Container, receipts: &HashSet<String>) -> Result<()> {
         let arguments = ["consume", "-q", "load", "--wait", "2s"];
-        let consumed = succeeded(&mut container.client(self.client, &arguments)?)?;
+        let consumed = output_of(&mut container.client(self.client, &arguments)?)?;
         let ids: HashSet<String> = consumed.lines().map(id).collect::<Result<_>>()?;
         let lost = receipts.difference(&ids).count();
         ensure!(lost == 0, "{lost} of {} acknowledged messages are lost", receipts.len());
@@ -107,7 +108,7 @@ impl Trial<'_> {
     }
 
     fn has_kept(&self, container: &Container) -> Result<()> {
-        let consumed = succeeded(&mut container.client(self.client, &["consume", "-q", "kept", "--wait", "2s"])?)?;
+        let consumed = output_of(&mut container.client(self.client, &["consume", "-q", "kept", "--wait", "2s"])?)?;
         ensure!(consumed.lines().count() == 1, "{consumed:?}");
         Ok(())
     }
@@ -149,14 +150,7 @@ fn starts_as_its_user(container: &Container, config: &Config) -> Result<()> {
 fn is_healthy(container: &Container, config: &Config) -> Result<()> {
     let (kind, words) = config.healthcheck.test.split_first().context("there is no health check")?;
     ensure!(kind == "CMD", "a health check of kind {kind} needs a shell");
-    succeeded(&mut container.exec(words)?).map(drop)
-}
-
-/// The stdout of a command that must succeed.
-fn succeeded(command: &mut Command) -> Result<String> {
-    let output = command.output()?;
-    ensure!(output.status.success(), "{command:?} ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
-    Ok(String::from_utf8(output.stdout)?)
+    output_of(&mut container.exec(words)?).map(drop)
 }
 
 /// The id in a line of JSON.

@@ -1,23 +1,39 @@
-//! What the packages promise: each is installed from its file into an empty project, and generates a client there.
+//! What the packages promise: each is installed from its file into an empty project outside of the clone. There it generates
+//! a client, and a typed message passes through its broker. `tests/clients` tries the packages of the TypeScript, Go and Rust clients.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
 
 use super::{VERSION, archive, empty_folder, folder, name_modules, npm, pack, wheel};
-use crate::step::{in_ci, is_installed};
+use crate::python;
+use crate::step::{in_ci, is_installed, output_of};
 use crate::tally::Tally;
 
 const CONTRACT: &str = "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n}\n";
 const QUEUES: &str = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
 
-/// A broker that has not stopped after this time never will.
+/// Publishes an order with the generated client, and prints the id of the order that it consumes.
+const PYTHON_PROGRAM: &str = r#"
+import sys
+
+from queues import sync
+from queues.order_pb2 import Order
+
+with sync.connect(sys.argv[1]) as queues:
+    queues.orders.publish(Order(id="o-2"))
+    for message in queues.orders.fetch(1, wait=20):
+        print(message.body.id)
+"#;
+
+/// A broker that has not started or stopped after this time never will.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Packs the binary and tries each package. Without npm or Python it is skipped by name; in CI that is an error.
@@ -31,12 +47,15 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
     let packed = pack(binary, &folder())?;
     let [archive, npm_binary, wheel] = packed.as_slice() else { unreachable!("pack makes three packages") };
     let npm_command = &npm::pack_command(&folder())?;
+    let outside = tempfile::tempdir()?;
+    let [unpacked, node, python] = ["archive", "npm", "wheel"].map(|name| project(outside.path().join(name)));
+    let (unpacked, node, python) = (unpacked?, node?, python?);
     for (name, trial) in [
-        ("the archive runs where it is unpacked", from_archive(archive)),
-        ("npx runs the command", from_npm(npm_binary, npm_command)),
-        ("npm's command passes signals on to the broker", passes_signals_on(&folder().join("trial/npm"))),
-        ("the wheel brings the command", from_wheel(wheel)),
-        ("the Python client is packed with this version", wheel::pack_runtime(&folder()).map(drop)),
+        ("the archive runs where it is unpacked", from_archive(&unpacked, archive)),
+        ("npx runs the command", from_npm(&node, npm_binary, npm_command)),
+        ("npm's command passes signals on to the broker", passes_signals_on(&node)),
+        ("the wheel brings the command", from_wheel(&python, wheel)),
+        ("generated Python works with the packed client", with_python_client(&python)),
     ] {
         trial.with_context(|| name.to_owned())?;
         println!("ok: {name}");
@@ -61,20 +80,18 @@ fn without_name_modules(binary: &Path, tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-fn from_archive(archive: &Path) -> Result<()> {
-    let project = project("archive")?;
+fn from_archive(project: &Path, archive: &Path) -> Result<()> {
     let sums = archive.with_file_name(format!("{}.sha256", archive::name(super::Platform::here()?)));
-    succeed(Command::new("sha256sum").arg("--check").arg(sums).current_dir(folder()))?;
-    succeed(Command::new("tar").args(["--strip-components=1", "-xzf"]).arg(archive).current_dir(&project))?;
-    generates(&project, |project| Command::new(project.join("qwer-q")))
+    output_of(Command::new("sha256sum").arg("--check").arg(sums).current_dir(folder()))?;
+    output_of(Command::new("tar").args(["--strip-components=1", "-xzf"]).arg(archive).current_dir(project))?;
+    works(project, || Command::new(project.join("qwer-q")))
 }
 
-fn from_npm(binary: &Path, command: &Path) -> Result<()> {
-    let project = project("npm")?;
+fn from_npm(project: &Path, binary: &Path, command: &Path) -> Result<()> {
     fs::write(project.join("package.json"), "{ \"private\": true }")?;
     let install = ["install", "--no-audit", "--no-fund", "--omit=optional"];
-    succeed(Command::new("npm").args(install).arg(binary).arg(command).current_dir(&project))?;
-    generates(&project, |_| {
+    output_of(Command::new("npm").args(install).arg(binary).arg(command).current_dir(project))?;
+    works(project, || {
         let mut npx = Command::new("npx");
         npx.args(["--no-install", "qwerq-cli"]);
         npx
@@ -83,54 +100,105 @@ fn from_npm(binary: &Path, command: &Path) -> Result<()> {
 
 /// SIGUSR2 ends neither process. After SIGQUIT the broker stops in order, and the command ends with its exit code.
 fn passes_signals_on(project: &Path) -> Result<()> {
-    let mut serve = Command::new(project.join("node_modules/.bin/qwer-q"));
-    serve.args(["serve", "--port", "0", "--metrics-port", "0"]).current_dir(project).process_group(0);
-    let mut node = serve.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let (id, stdout) = (node.id(), node.stdout.take().expect("stdout is piped"));
-    let (sender, ended) = mpsc::channel();
-    std::thread::spawn(move || {
-        let is_ready = BufReader::new(stdout).lines().next().is_some();
-        let signalled = is_ready && succeed(Command::new("sh").args(["-c", &format!("kill -USR2 {id} && kill -QUIT {id}")])).is_ok();
-        sender.send((signalled, node.wait()))
-    });
-    let ended = ended.recv_timeout(PATIENCE);
-    // This succeeds only if a process of the group is left.
-    let is_left = Command::new("sh").args(["-c", &format!("kill -s KILL -- -{id}")]).output()?.status.success();
-    ensure!(matches!(&ended, Ok((true, Ok(status))) if status.success()), "the command has not ended with 0: {ended:?}");
-    ensure!(!is_left, "the broker has outlived the command");
+    let (broker, mut node) = Broker::start(Command::new(project.join("node_modules/.bin/qwer-q")), project)?;
+    output_of(Command::new("sh").args(["-c", &format!("kill -USR2 {0} && kill -QUIT {0}", node.id())]))?;
+    let status = with_patience(move || node.wait()).context("the command has not ended")??;
+    ensure!(status.success(), "the command has ended with {status}");
+    ensure!(!broker.kill(), "the broker has outlived the command");
     Ok(())
 }
 
-fn from_wheel(wheel: &Path) -> Result<()> {
-    let project = project("wheel")?;
-    succeed(Command::new("python3").args(["-m", "venv", "venv"]).current_dir(&project))?;
-    let pip = project.join("venv/bin/pip");
-    succeed(Command::new(pip).args(["install", "--quiet", "--disable-pip-version-check", "--no-index"]).arg(wheel))?;
-    generates(&project, |project| Command::new(project.join("venv/bin/qwerq-cli")))
+fn from_wheel(project: &Path, wheel: &Path) -> Result<()> {
+    output_of(Command::new("python3").args(["-m", "venv", "venv"]).current_dir(project))?;
+    output_of(pip_install(project).arg("--no-index").arg(wheel))?;
+    works(project, || Command::new(project.join("venv/bin/qwerq-cli")))
 }
 
-/// An empty project with a contract.
-fn project(name: &str) -> Result<PathBuf> {
-    let project = empty_folder(folder().join("trial").join(name))?;
-    fs::create_dir(project.join("proto"))?;
+/// `project` is that of [`from_wheel`].
+fn with_python_client(project: &Path) -> Result<()> {
+    output_of(pip_install(project).arg(wheel::pack_runtime(&folder())?).arg(python::PROTOBUF))?;
+    let command = || Command::new(project.join("venv/bin/qwer-q"));
+    let generate = ["gen", "--lang", "python", "--runtime", "package", "--from", "proto", "--out", "queues"];
+    output_of(command().args(generate).current_dir(project))?;
+    let (broker, _) = Broker::start(command(), project)?;
+    let printed =
+        output_of(Command::new(project.join("venv/bin/python")).args(["-c", PYTHON_PROGRAM, &broker.address]).current_dir(project))?;
+    ensure!(printed == "o-2\n", "the program has printed {printed:?}");
+    Ok(())
+}
+
+fn pip_install(project: &Path) -> Command {
+    let mut pip = Command::new(project.join("venv/bin/pip"));
+    pip.args(["install", "--quiet", "--disable-pip-version-check"]);
+    pip
+}
+
+/// Makes an empty project with a contract.
+fn project(project: PathBuf) -> Result<PathBuf> {
+    fs::create_dir_all(project.join("proto"))?;
     fs::write(project.join("proto/order.proto"), CONTRACT)?;
     fs::write(project.join("proto/qwerq.toml"), QUEUES)?;
     Ok(project)
 }
 
-/// The command tells its version and writes a typed client.
-fn generates(project: &Path, command: impl Fn(&Path) -> Command) -> Result<()> {
-    let version = command(project).arg("--version").current_dir(project).output()?;
-    let version = String::from_utf8_lossy(&version.stdout).into_owned();
+/// The command tells its version and writes a typed client. Its broker delivers an order, and refuses other bytes.
+fn works(project: &Path, command: impl Fn() -> Command) -> Result<()> {
+    let version = output_of(command().arg("--version").current_dir(project))?;
     ensure!(version.contains(VERSION), "`--version` says {version:?}");
-    succeed(command(project).args(["gen", "--lang", "typescript", "--from", "proto", "--out", "queues"]).current_dir(project))?;
-    let queues = fs::read_to_string(project.join("queues/queues.ts"))?;
+    output_of(command().args(["gen", "--lang", "typescript", "--from", "proto", "--out", "typescript"]).current_dir(project))?;
+    let queues = fs::read_to_string(project.join("typescript/queues.ts"))?;
     ensure!(queues.contains("Order"), "queues.ts does not know the contract");
+
+    let (broker, _) = Broker::start(command(), project)?;
+    let ask = |words: &[&str]| output_of(command().args(words).env("QWERQ_BROKER", &broker.address).current_dir(project));
+    let wrong = ask(&["publish", "orders", "--hex", "0801"]);
+    ensure!(wrong.as_ref().is_err_and(|error| error.to_string().contains("schema-violation")), "a wrong message gives {wrong:?}");
+    ask(&["publish", "orders", r#"{"id": "o-1"}"#])?;
+    let consumed = ask(&["consume", "orders", "-n", "1", "--wait", "20s"])?;
+    ensure!(consumed.contains(r#"{"id":"o-1"}"#), "`consume` has printed {consumed:?}");
     Ok(())
 }
 
-fn succeed(command: &mut Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("{command:?}"))?;
-    ensure!(status.success(), "{command:?} failed: {status}");
-    Ok(())
+/// A broker with the project's queue. It ends when it is dropped.
+struct Broker {
+    /// The process group. The command of npm starts the binary as its child.
+    group: u32,
+    address: String,
+    data: TempDir,
+}
+
+impl Broker {
+    /// Waits until the broker is ready. Also returns the command's process.
+    fn start(mut command: Command, project: &Path) -> Result<(Broker, Child)> {
+        let data = tempfile::tempdir()?;
+        command
+            .args(["serve", "--port", "0", "--metrics-port", "0", "--apply", "proto/qwerq.toml", "--data-dir"])
+            .arg(data.path().join("data"));
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(fs::File::create(data.path().join("log"))?);
+        let mut process = command.current_dir(project).process_group(0).spawn()?;
+        let mut broker = Broker { group: process.id(), address: String::new(), data };
+        let mut lines = BufReader::new(process.stdout.take().expect("stdout is piped")).lines().map_while(Result::ok);
+        let address = move || lines.find_map(|line| Some(line.split_once("is ready: broker ")?.1.split(',').next()?.to_owned()));
+        let log = || fs::read_to_string(broker.data.path().join("log")).unwrap_or_default();
+        broker.address = with_patience(address).flatten().with_context(|| format!("the broker is not ready: {}", log()))?;
+        Ok((broker, process))
+    }
+
+    /// Returns whether a process of the group was left.
+    fn kill(&self) -> bool {
+        output_of(Command::new("sh").args(["-c", &format!("kill -s KILL -- -{}", self.group)])).is_ok()
+    }
+}
+
+impl Drop for Broker {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// `None` if `wait` takes longer than [`PATIENCE`].
+fn with_patience<T: Send + 'static>(wait: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let (sender, done) = mpsc::channel();
+    std::thread::spawn(move || drop(sender.send(wait())));
+    done.recv_timeout(PATIENCE).ok()
 }
