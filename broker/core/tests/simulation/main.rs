@@ -42,7 +42,8 @@ fn run(seed: u64, trace: bool) -> Result<world::Covered, String> {
     })
 }
 
-/// Runs at least so many seeds of a small simulation. `run` returns the rare cases that have happened, and all of them must.
+/// Runs so many fixed seeds of a small simulation, and then those that the variables name. `run` returns the rare cases that have
+/// happened, and all of them must.
 fn run_small<T: Ord + Debug>(subject: &str, seeds: u64, rare_cases: usize, run: fn(u64) -> BTreeSet<T>) {
     if let Some(seed) = variable("QWERQ_SIM_SEED") {
         run(seed);
@@ -52,7 +53,9 @@ fn run_small<T: Ord + Debug>(subject: &str, seeds: u64, rare_cases: usize, run: 
         catch_unwind(|| run(seed))
             .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of {subject}; replay it with QWERQ_SIM_SEED={seed}"))
     };
-    let happened: BTreeSet<T> = (0..variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(seeds)).flat_map(run).collect();
+    let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
+    let further = first.max(seeds)..first + variable("QWERQ_SIM_SEEDS").unwrap_or(0);
+    let happened: BTreeSet<T> = (0..seeds).chain(further).flat_map(run).collect();
     assert_eq!(happened.len(), rare_cases, "each rare case happens: {happened:?}");
 }
 
