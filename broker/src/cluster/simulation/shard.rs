@@ -30,7 +30,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
 use crate::shard::{Command, Fault, JournalPayloads, Member, Parts};
-use crate::store::{self, Checkpoint, Checkpointed, Location, Payloads, Store, StoreError};
+use crate::store::{self, Checkpoint, Checkpointed, NoJournal, Store, StoreError};
 use crate::token::Tokens;
 
 /// What the world may look at.
@@ -194,19 +194,10 @@ pub(super) fn number_of(payload: &[u8]) -> Number {
     number
 }
 
-/// Messages stay out of the store.
-struct Nothing;
-
-impl Payloads for Nothing {
-    fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {
-        unreachable!("there is no message")
-    }
-}
-
 /// Writes a store with the first membership, and an empty state.
 pub(super) fn found(dir: &Path, applied_state: &applied_state::AppliedState, applied: store::Applied) {
     let store = Store::open(dir, super::node::store_options()).unwrap();
-    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
+    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &NoJournal).unwrap();
 }
 
 /// Writes a checkpoint in two steps. A leader may take a snapshot between them, so one is taken there each time. It must be the snapshot

@@ -11,16 +11,7 @@ use crate::cluster::raft::record::log_id;
 use crate::cluster::raft::types::{Address, Membership, StoredMembership};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
-use crate::store::{Applied, Checkpoint, Location, Payloads, Store, StoreOptions};
-
-/// Messages stay out of the store.
-struct Nothing;
-
-impl Payloads for Nothing {
-    fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {
-        unreachable!("no message is added to the store")
-    }
-}
+use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 
 /// The files of node 2 of the cluster `lost`, which had three members.
 fn survivor(path: &Path) {
@@ -30,7 +21,7 @@ fn survivor(path: &Path) {
     let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
     let applied_state = AppliedState { last, membership: StoredMembership::new(last, membership) };
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
-    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
+    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &NoJournal).unwrap();
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     options.begins_after = Some(applied);
     Journal::open(DiskFiles::open(&path.join("journal")).unwrap(), options, applied, &mut |_| Ok(())).unwrap().close().unwrap();

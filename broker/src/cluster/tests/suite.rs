@@ -17,7 +17,7 @@ use crate::cluster::raft::snapshot::{self, Incoming};
 use crate::cluster::raft::state_machine::{Builder, StateMachine};
 use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::DiskFiles;
-use crate::store::{Applied, Checkpoint, Location, Payloads, Store, StoreOptions};
+use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 
 struct Adapters;
 
@@ -43,15 +43,7 @@ impl Played {
         let last = self.applied_state.last.unwrap();
         let applied = Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 };
         let checkpoint = Checkpoint { rows: vec![self.applied_state.row()], applied, ..Checkpoint::default() };
-        self.store.checkpoint(checkpoint, &Nothing).unwrap();
-    }
-}
-
-struct Nothing;
-
-impl Payloads for Nothing {
-    fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {
-        unreachable!("there are no messages")
+        self.store.checkpoint(checkpoint, &NoJournal).unwrap();
     }
 }
 
