@@ -9,13 +9,20 @@ use crate::support::child::Finish;
 use crate::support::nodes::Nodes;
 use crate::support::session::Session;
 
-/// Publishes five messages to the queue `q` of the node that leads.
+/// Publishes five messages to the queue `q` of the node that leads, and waits until node 2 has them.
 fn publish(nodes: &Nodes) {
     let mut session = Session::open(nodes.client(nodes.leader()), &[]).expect("it leads");
     for number in 0..5 {
         let item = wire::PublishItem { payload: format!("message {number}").into(), ..wire::PublishItem::default() };
         session.publish("q", item).expect("it leads");
     }
+    until_it_has_all(nodes, 2);
+}
+
+/// Waits until a node has applied all that is committed. The two other nodes can commit without it.
+fn until_it_has_all(nodes: &Nodes, id: u64) {
+    let last = nodes.status(nodes.leader()).expect("it runs").last_log_index;
+    nodes.until("the survivor has all entries", |nodes| nodes.status(id).is_some_and(|status| status.applied_index >= last));
 }
 
 /// `qwer-q cluster recover` on a node's directory, given the cluster's name or nothing.
