@@ -231,6 +231,10 @@ impl Agenda {
             // A queue has room again, so the others need not wait for their turns.
             self.first_refused(2).iter().for_each(|key| self.look_at(key));
         }
+        // If the schedule was planned while this run was being written, it waits for a message that is no longer the previous one.
+        if self.slots.get(key).is_some_and(|slot| matches!(slot.set, WaitSet::Unsettled(_))) {
+            self.look_at(key);
+        }
     }
 
     fn first_refused(&self, count: usize) -> Vec<Key> {

@@ -396,6 +396,11 @@ impl World {
 }
 
 #[test]
+fn a_schedule_that_is_planned_while_its_run_is_written_does_not_sleep() {
+    assert!(std::panic::catch_unwind(|| World::run(283_282_705)).is_ok());
+}
+
+#[test]
 fn no_time_is_published_twice_and_every_missed_time_is_counted() {
     let first = variable("QWERQ_SIM_SEED").or(variable("QWERQ_SIM_FIRST_SEED")).unwrap_or(0);
     let seeds = if variable("QWERQ_SIM_SEED").is_some() { 1 } else { variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS) };
