@@ -111,6 +111,26 @@ fn a_message_stays_hidden_through_a_kill_and_a_stop_and_its_handle_works() {
 }
 
 #[test]
+fn a_retry_by_an_operator_after_a_restart_keeps_the_handle_and_the_time_of_the_first_receive() {
+    let (mut broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({"VisibilityTimeout": "3600"}));
+    queue.send("done");
+    queue.send("again");
+    let got = queue.receive();
+    broker.kill();
+    broker.restart();
+    for seq in 0..2 {
+        let path = format!("/api/v1/queues/orders/groups/default/messages/{seq}/retry");
+        assert_eq!(ask(broker.http, "POST", &path, &[("Content-Type", "application/json")], b"{}").status, 204);
+    }
+    let queue = Sqs::of(&broker).queue("orders");
+    queue.delete(&got[0]);
+    let (again, time) = (queue.receive(), "ApproximateFirstReceiveTimestamp");
+    assert_eq!(bodies(&again), ["again"]);
+    assert_eq!(again[0]["Attributes"][time], got[1]["Attributes"][time]);
+}
+
+#[test]
 fn a_change_of_the_visibility_works_after_a_restart_and_outlives_the_next_one() {
     let (mut broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"VisibilityTimeout": "3600"}));

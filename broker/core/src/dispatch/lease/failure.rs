@@ -165,7 +165,7 @@ impl Dispatch {
 }
 
 /// When a delivery began, if it is the first one and has a receipt. Later deliveries with receipts tell that time.
-fn first_receipt_at(lease: &Lease) -> Option<Millis> {
+pub(super) fn first_receipt_at(lease: &Lease) -> Option<Millis> {
     (lease.holder == Holder::Receipt && lease.attempt == 1).then_some(lease.granted_at)
 }
 

@@ -5,7 +5,7 @@
 
 use crate::dispatch::consumers::notices::NoticeKind;
 use crate::dispatch::context::Context;
-use crate::dispatch::lease::failure::{DeadLetter, Reason};
+use crate::dispatch::lease::failure::{DeadLetter, Reason, first_receipt_at};
 use crate::dispatch::lease::record::Lease;
 use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::{Cause, Ended};
@@ -65,11 +65,13 @@ impl Dispatch {
         }
         let earlier = group.attempts().get(&seq);
         let attempts = lease.map(|lease| lease.attempt).or(earlier.map(|earlier| earlier.ended));
+        let began_at = lease.and_then(first_receipt_at);
         let proposal = match intervention {
             Intervention::Retry => {
                 // A message that is due already keeps its time.
                 let not_before = earlier.filter(|_| lease.is_none()).map_or(now, |earlier| earlier.not_before.min(now));
-                let ended = Ended { seq, attempts: attempts.ok_or(Inapplicable::NotTried)?, cause: Cause::Nack, not_before, began_at: 0 };
+                let attempts = attempts.ok_or(Inapplicable::NotTried)?;
+                let ended = Ended { seq, attempts, cause: Cause::Nack, not_before, began_at: began_at.unwrap_or(0) };
                 Proposal::AttemptEnded { group: key, ended }
             }
             Intervention::Reject(_) if queue.is_dlq() => return Err(Inapplicable::DeadLetter),
@@ -81,7 +83,7 @@ impl Dispatch {
                 error: error.to_owned(),
                 stack: String::new(),
                 attempts: attempts.unwrap_or(0),
-                first_at: earlier.map_or(now, |earlier| earlier.first_at),
+                first_at: earlier.map_or(began_at.unwrap_or(now), |earlier| earlier.first_at),
             })),
             Intervention::Drop => Proposal::Settle { group: key, seq, ending: Ending::Dropped },
         };

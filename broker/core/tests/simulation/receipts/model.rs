@@ -79,7 +79,7 @@ impl Message {
     }
 
     pub(super) fn attempt_ended(&mut self, ended: &Ended) {
-        if let Some(lease) = self.lease.take().filter(|lease| self.ended == 0 && lease.pull.has_receipts && ended.began_at != 0) {
+        if let Some(lease) = self.lease.take().filter(|lease| self.ended == 0 && lease.pull.has_receipts) {
             self.first_at = Some(lease.began_at);
         }
         (self.ended, self.not_before, self.stored) = (ended.attempts, ended.not_before, None);
