@@ -1,5 +1,7 @@
 //! Power cuts at random moments under load: a file system of its own stops in the middle of whatever it does, and forgets what was not synced.
 
+use rustix::process::Signal;
+
 use crate::load::Load;
 use crate::run::{Run, runner};
 use crate::support::disk::CutDisk;
@@ -13,12 +15,13 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
     for _ in 0..run.rounds {
         let ends_by_itself = run.rng.percent(50);
         load.until_crash(&mut broker, &mut run.rng, |broker| {
+            // A sync that runs during the cut must not return, as in a real one: ext4 may report success for what it has not stored.
+            broker.signal(if ends_by_itself { Signal::STOP } else { Signal::KILL });
             disk.cut();
             if ends_by_itself {
-                assert!(!broker.ended().success(), "a broker whose disk is gone has failed");
-            } else {
-                broker.kill();
+                broker.signal(Signal::CONT);
             }
+            assert!(!broker.ended().success(), "a broker whose disk is gone has failed");
         });
         drop(broker);
         disk.mount_again();
