@@ -79,7 +79,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
             let state = if status.state.is_empty() { String::new() } else { format!(", which is {}", status.state) };
             Err(Failure::failed(format!("no node leads, as far as node {} knows{state}", status.node_id)).next_step(
                 "start the other nodes, and check that they reach each other; their logs say what is wrong. A node that was removed finds \
-                 no leader",
+                 no leader. If a majority of the disks is lost for good, see `qwer-q cluster recover --help`",
             ))
         }
     }
