@@ -226,6 +226,11 @@ impl Difference {
     }
 }
 
+/// How many messages an unreadable last write may have had, if a broker's log warns of one.
+pub(crate) fn messages_of_last_write(log: &str) -> Option<u64> {
+    log.split_once(TAIL)?.1.split_once("messages=")?.1.split_whitespace().next()?.parse().ok()
+}
+
 /// Starts a broker on the damaged directory as it is. Whether it does, or refuses and says why.
 fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
     let log = data.with_extension("log");
@@ -246,9 +251,8 @@ fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
     let found = original.client.read(broker.address, &original.names());
     let difference = Difference::between(original.client.contents(), &found);
     let said = said();
-    if let Some((_, tail)) = said.split_once(TAIL) {
-        let messages = tail.split_once("messages=").and_then(|(_, rest)| rest.split_whitespace().next()?.parse::<u64>().ok());
-        assert!(messages.is_some_and(|messages| difference.missing <= messages), "{} are missing: {said}", difference.missing);
+    if let Some(messages) = messages_of_last_write(&said) {
+        assert!(difference.missing <= messages, "{} are missing: {said}", difference.missing);
         return true;
     }
     assert!(!difference.is_other, "something else than messages has changed: {said}\n{found:?}\n{:?}", original.client.contents());

@@ -8,6 +8,8 @@ use std::process::Command;
 use qwerq_proto::wire;
 use serde_json::Value;
 
+use crate::any_damage::messages_of_last_write;
+use crate::run::runner;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, json_lines, stderr, stdout};
@@ -151,6 +153,25 @@ fn fails_with_output(broker: &Broker, args: &[&str]) -> String {
     let output = broker.run(args);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     stderr(&output)
+}
+
+#[test]
+fn the_warning_of_a_damaged_last_write_counts_the_messages_behind_a_lost_record_header() {
+    const BATCH_HEADER: usize = 64;
+    let mut broker = Broker::start(&[]);
+    publish(&broker, "orders");
+    broker.kill();
+    let (segment, at) = places(&broker.data().join("journal"), text("orders", MESSAGES - 1).as_bytes()).remove(0);
+    let mut bytes = fs::read(&segment).expect("a file");
+    let batch = bytes[..at].windows(4).rposition(|window| window == b"QWBT").expect("the message is in a batch");
+    bytes[batch + BATCH_HEADER..][..512].fill(0);
+    fs::write(&segment, bytes).expect("writable");
+
+    let log = tempfile::NamedTempFile::new().expect("a temporary file");
+    let again = Broker::start_by(runner(&format!("2>'{}'", log.path().display())), broker.data().to_owned());
+    assert_eq!(Raw::hello(again.address).stored("orders").len(), 180);
+    let said = fs::read_to_string(log.path()).expect("the broker has a log");
+    assert!(messages_of_last_write(&said) >= Some(20), "{said}");
 }
 
 #[test]

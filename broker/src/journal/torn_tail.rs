@@ -6,10 +6,10 @@ use crate::files::File;
 use super::JournalError;
 use super::batch::{BATCH_HEADER, BatchHeader, MAGIC};
 use super::layout::{u32_at, u64_at};
-use super::record::{self, Applied, RECORD_HEADER};
+use super::record::{self, Applied};
 use super::segment::Slot;
 
-/// Bytes of records that are handed out at most; what is beyond is counted.
+/// Bytes of a batch that are read at most.
 const BYTES_MAX: usize = 32 << 20;
 
 /// Fields of a header that must have the expected value for it to count as a damaged header.
@@ -22,8 +22,10 @@ pub struct TornTail {
     pub file: String,
     /// Where it begins, in bytes.
     pub offset: u32,
-    /// Kind and payload of its records as they stand there, damaged or not.
+    /// Kind and payload of its records before the first damaged one.
     pub records: Vec<(u8, Vec<u8>)>,
+    /// Bytes from the first damaged record on. Its length may be wrong, so the later records cannot be found.
+    pub unreadable_bytes: usize,
 }
 
 /// The expected fields of the next batch's header.
@@ -48,7 +50,13 @@ pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expec
     let mut bytes = vec![0; length.clamp(BATCH_HEADER, BYTES_MAX)];
     let read = slot.file.read_at(u64::from(offset), &mut bytes).map_err(|error| slot.read_failed(error))?;
     bytes.truncate(read);
-    Ok(Some(TornTail { file: slot.path.clone(), offset, records: records(&bytes) }))
+    let (mut records, mut at, mut crc) = (Vec::new(), BATCH_HEADER, expected.previous.crc);
+    while let Some(raw) = record::parse(&bytes, at, crc) {
+        records.push((raw.kind, bytes[raw.start..raw.end].to_vec()));
+        (at, crc) = (raw.end, raw.crc);
+    }
+    let end = if whole.is_some() { length } else { read };
+    Ok(Some(TornTail { file: slot.path.clone(), offset, records, unreadable_bytes: end.saturating_sub(at) }))
 }
 
 /// How many fields of a header with a wrong checksum have the expected value.
@@ -62,21 +70,4 @@ fn fields_alike(head: &[u8], expected: &Expected) -> usize {
         u32_at(head, 52) == expected.previous.crc && expected.previous.crc != 0,
     ];
     fields.into_iter().filter(|is_alike| *is_alike).count()
-}
-
-/// The records of a batch, by their lengths alone.
-fn records(batch: &[u8]) -> Vec<(u8, Vec<u8>)> {
-    let mut records = Vec::new();
-    let mut at = BATCH_HEADER;
-    while at + RECORD_HEADER <= batch.len() {
-        let raw = record::at(batch, at);
-        let Some(payload) = batch.get(raw.start..raw.end) else { break };
-        // Behind the last record there are zeros.
-        if raw.crc == 0 && payload.is_empty() {
-            break;
-        }
-        records.push((raw.kind, payload.to_vec()));
-        at = raw.end;
-    }
-    records
 }

@@ -18,8 +18,9 @@ pub(super) fn report(ending: &LastShutdown) {
         );
     }
     if let Some(unread) = &ending.unread {
-        let TornTail { file, offset, records } = unread;
-        let messages: u64 = records.iter().map(|(kind, payload)| messages_in(*kind, payload)).sum();
+        let TornTail { file, offset, records, unreadable_bytes } = unread;
+        let counted: u64 = records.iter().map(|(kind, payload)| messages_in(*kind, payload)).sum();
+        let messages = counted + (unreadable_bytes / MESSAGE_BYTES_MIN) as u64;
         tracing::warn!(
             file,
             offset,
@@ -33,7 +34,7 @@ pub(super) fn report(ending: &LastShutdown) {
 /// No stored message is shorter, in bytes: it has an id and a time.
 const MESSAGE_BYTES_MIN: usize = 25;
 
-/// Messages that a record would have added, at most. It may be damaged.
+/// Messages that a record would have added, at most.
 fn messages_in(kind: u8, payload: &[u8]) -> u64 {
     if kind >= CLUSTER_KINDS {
         let Some(mut turn) = Turn::read(&Bytes::copy_from_slice(payload)) else { return 0 };
@@ -45,7 +46,7 @@ fn messages_in(kind: u8, payload: &[u8]) -> u64 {
         Ok(Body::Publish(publish)) => publish.items.len() as u64,
         Ok(Body::Moved(moved)) => moved.items.len() as u64,
         Ok(Body::Finished(finished)) => finished.dead_letters.len() as u64,
-        // The damage may be in the kind.
+        // A newer version may have written it.
         Ok(Body::Skipped { .. }) | Err(_) => (payload.len() / MESSAGE_BYTES_MIN) as u64,
         Ok(_) => 0,
     }
