@@ -47,7 +47,8 @@ pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expec
         return Ok(None);
     }
     let length = whole.map_or(u32_at(&head, 12), |header| header.length) as usize;
-    let mut bytes = vec![0; length.clamp(BATCH_HEADER, BYTES_MAX)];
+    // A damaged header may state too small a length. The records then show how far the batch goes.
+    let mut bytes = vec![0; if whole.is_some() { length.clamp(BATCH_HEADER, BYTES_MAX) } else { BYTES_MAX }];
     let read = slot.file.read_at(u64::from(offset), &mut bytes).map_err(|error| slot.read_failed(error))?;
     bytes.truncate(read);
     let (mut records, mut at, mut crc) = (Vec::new(), BATCH_HEADER, expected.previous.crc);
@@ -55,7 +56,7 @@ pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expec
         records.push((raw.kind, bytes[raw.start..raw.end].to_vec()));
         (at, crc) = (raw.end, raw.crc);
     }
-    let end = if whole.is_some() { length } else { read };
+    let end = if whole.is_some() { length } else { length.min(read) };
     Ok(Some(TornTail { file: slot.path.clone(), offset, records, unreadable_bytes: end.saturating_sub(at) }))
 }
 

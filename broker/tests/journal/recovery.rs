@@ -129,14 +129,16 @@ fn what_cannot_be_read_behind_the_end_is_told() {
     append(&mut journal, &["a"]);
     let last = append(&mut journal, &["b", "c"]);
     drop(journal);
-    for byte in [last, last + 90] {
+    // The batch's header has 64 bytes, with its length at byte 12. Each record has 18, and 4 bytes of padding follow.
+    for (lost, records, unreadable_bytes) in [(0..4, 2, 4), (12..16, 2, 0), (64..68, 0, 40), (82..100, 1, 22)] {
         let copy = disk.contents("0001.seg");
-        spoil(&disk, "0001.seg", byte as usize);
+        disk.damage("0001.seg", |bytes| bytes[last as usize..][lost.clone()].fill(0));
         let (journal, replayed) = open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
         assert_eq!(replayed, ["a"]);
         assert_eq!(journal.found().in_order, Some(false));
         let unread = journal.found().unread.as_ref().unwrap();
-        assert_eq!((unread.file.as_str(), unread.offset, unread.records.len()), ("journal/0001.seg", last, 2), "byte {byte}");
+        assert_eq!((unread.file.as_str(), unread.offset), ("journal/0001.seg", last), "bytes {lost:?}");
+        assert_eq!((unread.records.len(), unread.unreadable_bytes), (records, unreadable_bytes), "bytes {lost:?}");
         drop(journal);
         assert_eq!(open(&disk, options(Durability::Fsync), Applied::default()).unwrap().0.found().unread, None, "it is told once");
         disk.damage("0001.seg", |bytes| *bytes = copy);
