@@ -42,10 +42,14 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
     let (load, sample, contract) = (scenario.load(&bench.load), &bench.sample, bench.contracts.contains(&true));
     let figure = |name: &str, what: &str, value, unit| (format!("{name}.{}.{what}", contract_word(contract)), value, unit);
     Ok(match scenario {
-        Scenario::Publish | Scenario::Validation | Scenario::Rules => {
+        Scenario::Publish | Scenario::Validation => {
             let run = publish::run(&bench.broker_of(launch).await?.target, &load, sample, contract).await?;
             let p99 = load.rate.map(|_| figure("publish", "p99_us", run.latency.percentile_us(99.0), "us"));
             [figure("publish", "per_s", run.per_second(), "msg/s")].into_iter().chain(p99).collect()
+        }
+        Scenario::Rules => {
+            let run = publish::run(&bench.broker_of(launch).await?.target, &load, &sample.with_rules()?, true).await?;
+            vec![("rules.enforced.per_s".to_owned(), run.per_second(), "msg/s")]
         }
         Scenario::RoundTrip | Scenario::Groups | Scenario::Keys => {
             let run = round_trip::run(&bench.broker_of(launch).await?.target, &load, sample, contract).await?;
@@ -88,7 +92,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         | Scenario::Sizes => {
             let failure = Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
             return Err(failure.next_step(
-                "name publish, round-trip, groups, keys, latency, call, cluster, memory or stalls with --scenario, and a size with --payload-bytes",
+                "name publish, rules, round-trip, groups, keys, latency, call, cluster, memory or stalls with --scenario, and a size with --payload-bytes",
             ));
         }
     })

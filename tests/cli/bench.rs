@@ -89,9 +89,9 @@ fn under_load_on_a_slow_disk_every_message_waits_for_its_sync() {
 
 #[test]
 fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
-    let scenarios = ["--scenario", "round-trip", "--scenario", "cluster", "--messages", "200", "--window", "16"];
+    let scenarios = ["--scenario", "round-trip", "--scenario", "cluster", "--scenario", "rules", "--messages", "200", "--window", "16"];
     let value = figures(&[&scenarios[..], &["--pairs", "1", "--compare", binary()]].concat());
-    for name in ["compare.round_trip.contract.per_s", "compare.cluster.publish.contract.per_s"] {
+    for name in ["compare.round_trip.contract.per_s", "compare.cluster.publish.contract.per_s", "compare.rules.enforced.per_s"] {
         let ratio = value(name) / value(&format!("{name}_of_old"));
         assert!(ratio > 0.0 && (value(&format!("{name}_over_old")) / ratio - 1.0).abs() < 1e-9, "{name}");
     }
