@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::child::Finish;
 use super::http::ask;
-use super::patience::Patient;
+use super::patience::{Patient, Wait, give_up, is_readable};
 use super::protection::{ADMIN, Protection};
 use super::signal;
 
@@ -106,6 +107,13 @@ impl Broker {
         command.args(["demo", "--port", "0", "--metrics-port", "0"]).env("TMPDIR", &data).envs(environment.iter().copied());
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary starts");
         let stdout = child.stdout.take().expect("stdout is piped");
+        // The shop prints nothing while it works through its past, but it writes all the time.
+        let mut wait = Wait::default();
+        while !is_readable(&stdout, Duration::ZERO) {
+            if !wait.goes_on(written_bytes(&child)) {
+                give_up("the demo has reached the present");
+            }
+        }
         let (child, address, http, sqs) = until_ready(child, stdout).expect("the demo starts");
         let (runner, args, environment) = Default::default();
         Broker { child, runner, args, environment, protection: None, data, _directory: Some(directory), address, http, sqs }
@@ -283,6 +291,12 @@ fn spawn(runner: &[String], data: &Path, args: &[String], environment: &[(String
 fn try_spawn(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> Result<Ready, ExitStatus> {
     let (child, stdout) = launch(runner, data, args, environment);
     until_ready(child, stdout)
+}
+
+/// What a process has written since it began; 0 where the system does not say.
+fn written_bytes(child: &Child) -> u64 {
+    let counts = std::fs::read_to_string(format!("/proc/{}/io", child.id())).unwrap_or_default();
+    counts.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok()).unwrap_or(0)
 }
 
 fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<Ready, ExitStatus> {

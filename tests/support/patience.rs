@@ -160,17 +160,19 @@ impl Wait {
     /// Waits until there is something to read, be it the end; whether there is.
     pub(crate) fn until_readable(&mut self, stream: &impl AsFd) -> bool {
         const LOOK: Duration = Duration::from_millis(100);
-        let timeout = Timespec::try_from(LOOK).expect("a short time");
-        loop {
-            // An interrupted look is followed by the next one.
-            if poll(&mut [PollFd::new(stream, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0) {
-                return true;
-            }
+        while !is_readable(stream, LOOK) {
             if !self.idles(LOOK) {
                 return false;
             }
         }
+        true
     }
+}
+
+/// Whether there is something to read within this time, be it the end. An interrupted look finds nothing.
+pub(crate) fn is_readable(stream: &impl AsFd, time: Duration) -> bool {
+    let timeout = Timespec::try_from(time).expect("a short time");
+    poll(&mut [PollFd::new(stream, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0)
 }
 
 /// A stream on which silence ends the test.
