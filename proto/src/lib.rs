@@ -87,6 +87,9 @@ pub const OWN_DLQ_BASE: u64 = 1_000_000_000_000_000;
 /// The feature of HELLO that brings all that version 0.1.1 adds. A broker without it ignores the new fields.
 pub const V0_1_1: &str = "0.1.1";
 
+/// The feature that brings all that version 0.1.2 adds. Clients do not ask for it: a broker grants it together with [`V0_1_1`].
+pub const V0_1_2: &str = "0.1.2";
+
 /// Longest name of a lane, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 

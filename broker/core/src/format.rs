@@ -63,8 +63,11 @@ impl Format {
     /// All that version 0.1.1 adds. docs/upgrading.md lists it.
     pub const V0_1_1: Format = Format(9);
 
+    /// All that version 0.1.2 adds. docs/upgrading.md lists it.
+    pub const V0_1_2: Format = Format(10);
+
     /// The newest format of entries and rows that this version reads. A node announces it to the other nodes.
-    pub const NEWEST: Format = Format::V0_1_1;
+    pub const NEWEST: Format = Format::V0_1_2;
 
     /// The oldest release that reads this format, as the changelog names it.
     #[must_use]
@@ -73,7 +76,8 @@ impl Format {
             ..=1 => "a5a4c78",
             2..=3 => "ab5d279",
             4..=8 => "e62baadc",
-            9.. => "0.1.1",
+            9 => "0.1.1",
+            10.. => "0.1.2",
         }
     }
 

@@ -79,7 +79,9 @@ pub(super) fn is_any_node(ack: &wire::HelloAck) -> bool {
 
 /// The requested features that this broker has.
 fn granted(shared: &Shared, asked: &[String]) -> Vec<String> {
-    let of_cluster = [CLUSTER, ANY_NODE].into_iter().filter(|_| shared.cluster.is_some());
-    let has = [SCHEMA_EVENTS].into_iter().chain(Feature::ALL.map(Feature::name)).chain(of_cluster);
-    has.filter(|feature| asked.iter().any(|asked| asked == feature)).map(str::to_owned).collect()
+    let is_asked = |name: &str| asked.iter().any(|asked| asked == name);
+    let events = [SCHEMA_EVENTS].into_iter().filter(|name| is_asked(name));
+    let of_requests = Feature::ALL.into_iter().filter(|feature| is_asked(feature.requested_as().name())).map(Feature::name);
+    let of_cluster = [CLUSTER, ANY_NODE].into_iter().filter(|name| shared.cluster.is_some() && is_asked(name));
+    events.chain(of_requests).chain(of_cluster).map(str::to_owned).collect()
 }

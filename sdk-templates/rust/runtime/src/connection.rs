@@ -413,7 +413,7 @@ async fn hello(shared: &Shared, address: &str, mut stream: Box<dyn Stream>) -> R
         token: settings.token.expose().to_owned(),
         features: [CLUSTER]
             .into_iter()
-            .chain(Feature::ALL.map(Feature::name))
+            .chain(Feature::ALL.into_iter().filter(|feature| feature.requested_as() == *feature).map(Feature::name))
             .chain(settings.any_node.then_some(ANY_NODE))
             .map(str::to_owned)
             .collect(),
