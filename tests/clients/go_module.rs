@@ -68,14 +68,14 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
     let broker = broker_with_contract();
     let project = Project::new(&broker);
     let runtime = Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/go/runtime");
-    project.pack(&runtime, "v0.1.1");
+    project.pack(&runtime, "v0.1.2");
     for program in ["publisher", "consumer"] {
         let text = fs::read_to_string(folder("orders-go").join("cmd").join(program).join("main.go")).expect("the example is there");
         let text = text.replace("\"example.com/orders/queues/qwerq\"", &format!("qwerq {MODULE:?}"));
         fs::create_dir(project.path("shop").join(program)).expect("the folder is ours");
         fs::write(project.path("shop").join(program).join("main.go"), text).expect("written");
     }
-    project.done(project.go(&["get", &format!("{MODULE}@v0.1.1")]));
+    project.done(project.go(&["get", &format!("{MODULE}@v0.1.2")]));
     project.done(project.go(&["mod", "tidy"]));
     project.done(project.go(&["build", "-o", "bin/", "./publisher", "./consumer"]));
     let bin = project.path("shop/bin");

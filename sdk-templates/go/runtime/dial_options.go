@@ -12,7 +12,7 @@ import (
 )
 
 // Version is that of this package.
-const Version = "0.1.1"
+const Version = "0.1.2"
 
 // DialOption changes how Dial connects.
 type DialOption func(*settings)

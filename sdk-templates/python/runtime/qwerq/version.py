@@ -4,7 +4,7 @@ from __future__ import annotations
 
 __all__ = ["VERSION", "require_runtime"]
 
-VERSION = "0.1.1"
+VERSION = "0.1.2"
 
 INTERFACE = (0, 1)
 """What generated code relies on. The first number changes when code that was generated before does not work any more."""

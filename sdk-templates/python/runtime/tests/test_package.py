@@ -55,4 +55,4 @@ def test_the_wheel_publishes_and_consumes_in_an_empty_environment(tmp_path: Path
         {"settles": {"hello": "acked"}},
     ]
     with broker(tmp_path, steps) as address:
-        assert run(python, program, address).startswith("hello by 0.1.1")
+        assert run(python, program, address).startswith("hello by 0.1.2")
