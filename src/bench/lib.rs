@@ -37,6 +37,7 @@ mod target;
 mod tls;
 
 use std::io;
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ use qwerq_cli::failure::Failure;
 use qwerq_cli::input::interruption::interruption;
 use qwerq_cli::input::{setting, text};
 use qwerq_cli::output::{self, Output, progress};
-use qwerq_cli::server::Server;
+use qwerq_cli::server::{Server, UNOPTIMISED_WARNING};
 
 use bound::Bounds;
 use cores::Cores;
@@ -168,6 +169,11 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
     if let Some(scenario) = args.scenario.iter().find(|scenario| !args.disk_delay.is_zero() && scenario.needs_a_process()) {
         let text = format!("--disk-delay does not measure {}: its broker must be a process of its own", name(*scenario));
         return Err(Failure::usage(text));
+    }
+    // Scripts that ask for JSON may treat any output on stderr as a problem.
+    let is_scripted = args.json && !std::io::stderr().is_terminal();
+    if !is_scripted && let Some(warning) = UNOPTIMISED_WARNING {
+        output::note(warning);
     }
     let cores = Cores::available();
     if cores == Cores::Shared {

@@ -5,6 +5,13 @@ use qwerq_broker::{Addresses, Config};
 
 use crate::failure::Failure;
 
+/// The warning that `serve` and `bench` print in a dev build, such as that of `cargo run`. `None` in a release build.
+pub const UNOPTIMISED_WARNING: Option<&str> = if cfg!(debug_assertions) {
+    Some("this is an unoptimised build, which is many times slower; for real use, run `cargo install --locked --path .`")
+} else {
+    None
+};
+
 /// A flag of `serve` without its dashes, and its value.
 pub type Flag<'a> = (&'a str, &'a str);
 

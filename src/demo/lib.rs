@@ -8,6 +8,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod connection;
+mod progress;
 mod shop;
 mod story;
 
@@ -22,9 +23,10 @@ use qwerq_proto::{BROKER_PORT, HTTP_PORT};
 use tokio::net::TcpSocket;
 use tokio::signal::unix::SignalKind;
 
+use progress::SeedProgress;
 use qwerq_cli::failure::Failure;
 use qwerq_cli::input::interruption::Interruption;
-use qwerq_cli::output::{self, Output};
+use qwerq_cli::output::Output;
 use qwerq_cli::server::{Server, chain, ready_line};
 use shop::Shop;
 use story::{ORDER, PAST_S, STEP_S};
@@ -94,7 +96,7 @@ fn is_free(port: u16) -> bool {
 
 /// Runs the shop until the sender of `stopped` is dropped.
 fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Result<(), Failure> {
-    output::note(format!("The shop works through its last {} minutes. This takes some seconds.", PAST_S / 60));
+    let mut progress = SeedProgress::start(http_address(addresses));
     let mut shop = Shop::open(addresses.broker).map_err(|error| Failure::failed(format!("the shop cannot open: {error}")))?;
     let (started, step) = (Instant::now(), Duration::from_secs(STEP_S));
     let (mut skipped, mut next) = (Duration::ZERO, Duration::ZERO);
@@ -109,6 +111,7 @@ fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Resul
         next = (next + step).max(now);
         let passed = past.skip(next - now);
         skipped += passed;
+        progress.update(skipped);
         // A skip is cut to whole milliseconds, and the rest is not worth a wait.
         let pause = if past.is_over() { next - now - passed } else { Duration::ZERO };
         if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
@@ -117,8 +120,12 @@ fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Resul
     }
 }
 
+fn http_address(addresses: &Addresses) -> SocketAddr {
+    addresses.front_end(HTTP).expect("every broker serves HTTP")
+}
+
 fn announce(addresses: &Addresses) -> Result<(), Failure> {
-    let (broker, http) = (addresses.broker, addresses.front_end(HTTP).expect("every broker serves HTTP"));
+    let (broker, http) = (addresses.broker, http_address(addresses));
     let mut output = Output::stdout();
     output.lines(&format!(
         "{}

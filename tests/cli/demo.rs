@@ -1,7 +1,8 @@
 //! `qwer-q demo`: a shop with a past, on a folder that it removes. The dashboard's tests look at its troubles.
 
+use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::process::Signal;
@@ -9,6 +10,9 @@ use rustix::process::Signal;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, json_lines, stderr};
+use crate::support::http::ask;
+use crate::support::patience::Patient;
+use crate::support::signal::signal;
 
 fn entries(folder: &std::path::Path) -> usize {
     std::fs::read_dir(folder).expect("the folder is there").count()
@@ -51,4 +55,23 @@ fn a_chosen_port_that_is_in_use_is_an_error() {
     assert_eq!(output.status.code(), Some(1));
     contains_all(&stderr(&output), &["cannot listen on", "--port"]);
     assert_eq!(entries(folder.path()), 0);
+}
+
+#[test]
+fn the_demo_prints_its_url_first_and_then_its_progress() {
+    let mut command = Command::new(binary());
+    command.args(["demo", "--port", "0", "--metrics-port", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut demo = command.spawn().expect("the binary starts");
+    let log = Patient::new("the demo reports progress", demo.stderr.take().expect("stderr is piped"));
+    let mut lines = BufReader::new(log).lines().map(|line| line.expect("stderr is text"));
+
+    let first = lines.next().expect("a first line");
+    let address = first.split_once("http://").and_then(|(_, url)| url.trim_end_matches('/').parse().ok());
+    let status = address.map(|address| ask(address, "GET", "/api/v1/status", &[], b"").status);
+    let progress = lines.nth(1);
+    signal(&demo, Signal::INT);
+
+    assert!(demo.finish().status.success());
+    assert_eq!(status, Some(200), "{first}");
+    assert_eq!(progress.as_deref().map(str::trim), Some("5 of 30 minutes"));
 }

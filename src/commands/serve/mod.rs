@@ -34,7 +34,7 @@ use crate::input::interruption::Interruption;
 use crate::input::setting::Setting;
 use crate::output::{self, log::Log};
 use proto_compiler::ProtoCompiler;
-use qwerq_cli::server::{Server, chain, ready_line};
+use qwerq_cli::server::{Server, UNOPTIMISED_WARNING, chain, ready_line};
 use settings::{BROKER_SETTINGS, DurabilityMode, Settings, queue_default_settings};
 use sources::Sources;
 
@@ -105,7 +105,7 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
     let settings = sources.settings()?;
     settings.auth_token.iter().for_each(output::secrets::remember);
     let log = output::log::to_stderr()?;
-    for warning in &sources.warnings {
+    for warning in sources.warnings.iter().map(String::as_str).chain(UNOPTIMISED_WARNING) {
         tracing::warn!("{warning}");
     }
     warn_if_cluster_is_open(&settings);
