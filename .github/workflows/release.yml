@@ -11,15 +11,7 @@ concurrency: release-${{ github.ref }}
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    steps:
-      - uses: actions/checkout@v6
-      - uses: mamba-org/setup-micromamba@v2 # installs helm for the tests
-        with:
-          micromamba-version: 2.9.0-0
-          init-shell: none
-      - run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run --all
+    uses: ./.github/workflows/nightly.yml
 
   # Compiles each crate from its package, as users do.
   crates:

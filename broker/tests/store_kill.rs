@@ -15,12 +15,9 @@ use qwerq_broker::store::{
     Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, Piece, RemovedRange, RowChange, Store, StoreOptions,
 };
 
+use qwerq_test_support::patience;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-
-#[expect(dead_code, reason = "the tests of the binary use all of it")]
-#[path = "../../tests/support/patience.rs"]
-mod patience;
 
 const KILLS: u32 = 60;
 const WRITER_DIR: &str = "QWERQ_TEST_STORE_WRITER_DIR";

@@ -1,10 +1,9 @@
 //! The compiler and the code that it generates. Each file says what it tests.
+//!
+//! Tests that run another compiler on the output are in `toolchains/`.
 
-mod build_script;
-mod compile;
 mod config;
 mod contracts;
-mod corpus;
 mod editions;
 mod folder;
 mod go;
@@ -13,9 +12,5 @@ mod mutants;
 mod python;
 mod text;
 mod typescript;
-mod verdicts;
 
-#[path = "../../broker/tests/journal/rng.rs"]
-#[expect(dead_code, reason = "the simulations of the journal draw more kinds of numbers")]
-mod rng;
 mod support;

@@ -11,12 +11,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::rng::Rng;
 use qwerq_codegen::{
     compile::compile,
     contract::{ContractSource, GoOptions, Language, Request, Runtime, TypeScriptOptions, TypeSource, UNKNOWN_FINGERPRINT},
     generate,
 };
+use qwerq_test_support::rng::Rng;
 
 /// Decides what is mutated how, unless `QWERQ_FUZZ_SEED` does.
 const SEED: u64 = 20_261_207;

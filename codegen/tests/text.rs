@@ -7,8 +7,8 @@ use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::generate;
 use qwerq_proto::printable;
 
-use crate::rng::Rng;
 use crate::support;
+use qwerq_test_support::rng::Rng;
 
 const SHOP: &str = "syntax = \"proto2\";
 package shop;

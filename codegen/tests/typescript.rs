@@ -1,37 +1,24 @@
-//! TypeScript: whole emitted trees (`tests/golden/*/typescript`), and message code compared with what protoc-gen-es makes of the same
-//! descriptors.
-//!
-//! The plugin is an npm package, pinned in sdk-templates/typescript/runtime and installed there by `npm ci`. Without it the comparison is
-//! skipped by name; in CI that is a failure.
+//! The TypeScript output against its golden trees, `tests/golden/*/typescript`, and the runtime's generated wire messages.
 
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
 use crate::support::{
     cases,
-    es::{self, emit},
+    es::{self, case_request, emit},
     plugin::RawFiles,
     short_descriptor,
 };
 use prost::Message;
 use prost_types::field_descriptor_proto::Type;
 use qwerq_codegen::{
-    contract::{ImportSuffix, Language, Request, Runtime, TypeScriptOptions, TypeSource},
+    contract::{Language, Request, Runtime, TypeScriptOptions, TypeSource},
     generate,
-    output::Output,
 };
-
-/// What Node runs as it is, once the types are taken out.
-const ERASABLE: TypeScriptOptions =
-    TypeScriptOptions { import_suffix: ImportSuffix::Js, erasable_syntax: true, files: BTreeMap::new(), runtime: Runtime::Copy };
-
-fn request(case: &Path) -> Request {
-    Request { language: Language::TypeScript(TypeScriptOptions::default()), ..crate::support::request(&case.join("in")) }
-}
 
 #[test]
 fn golden_trees_are_current() {
     for case in cases() {
-        let output = emit(&request(&case));
+        let output = emit(&case_request(&case));
         let out = case.join("typescript");
         if std::env::var_os("QWERQ_BLESS").is_some() {
             output.write(&out).expect("the golden folder is writable");
@@ -158,37 +145,10 @@ fn with_descriptor(text: &str, short: &str) -> String {
 #[test]
 fn output_does_not_depend_on_the_order_of_contracts() {
     for case in cases() {
-        let forward = request(&case);
+        let forward = case_request(&case);
         let mut backward = forward.clone();
         backward.contracts.reverse();
         assert_eq!(emit(&forward).files, emit(&backward).files);
-    }
-}
-
-#[test]
-fn message_code_has_the_text_of_protoc_gen_es() {
-    let Some(modules) = es::node_modules() else { return };
-    for case in cases() {
-        let types = request(&case).types.expect("a folder has types");
-        for options in [TypeScriptOptions::default(), ERASABLE] {
-            let output = emit(&es::request(&options, types.clone()));
-            // What the plugin emits for names that collide does not compile.
-            let is_renamed = |file: &str| output.warnings.0.iter().any(|w| w.place.as_ref().is_some_and(|place| place.file == file));
-            let (_, mut differences) = es::compare(&modules, es::Plugin::AsItIs, &options, &types, &output);
-            differences.retain(|(file, _)| !is_renamed(file));
-            assert_eq!(differences, Vec::new(), "{}, {options:?}", case.display());
-        }
-    }
-}
-
-/// The public files are compared with a plugin that was made faster.
-#[test]
-fn the_faster_protoc_gen_es_emits_the_same() {
-    let Some(modules) = es::node_modules() else { return };
-    for case in cases() {
-        let types = request(&case).types.expect("a folder has types");
-        let emit = |plugin: es::Plugin| plugin.emit(&modules, &TypeScriptOptions::default(), &types, |_| true);
-        assert_eq!(emit(es::Plugin::AsItIs), emit(es::Plugin::Remembering), "{}", case.display());
     }
 }
 
@@ -214,90 +174,14 @@ fn names_that_no_proto_can_hold_are_refused() {
     }
 }
 
-/// A project may have the code of messages already: protoc-gen-es has made it, or another output.
-#[test]
-fn files_that_are_there_already_are_imported_and_not_emitted() {
-    let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/shop");
-    let with = |pattern: &str, place: &str| {
-        let files = BTreeMap::from([(pattern.to_owned(), place.to_owned())]);
-        generate(&Request { language: Language::TypeScript(TypeScriptOptions { files, ..Default::default() }), ..request(&shop) })
-    };
-    let order = |output: &Output| {
-        assert!(!output.files.iter().any(|file| file.path.ends_with("money_pb.ts")), "somebody else's file");
-        let order = output.files.iter().find(|file| file.path.ends_with("shop/v1/order_pb.ts")).expect("it is ours");
-        order.text.clone()
-    };
-    let package = with("shop/v1/money.proto", "@acme/contracts").unwrap_or_else(|found| panic!("{found}"));
-    assert!(order(&package).contains("import type { Money } from \"@acme/contracts/shop/v1/money_pb.js\";"));
-    let folder = with("shop/v1/mon*", "../gen").unwrap_or_else(|found| panic!("{found}"));
-    assert!(order(&folder).contains("import type { Money } from \"../../../gen/shop/v1/money_pb.js\";"));
-
-    for (pattern, place, said) in [
-        ("shop/v2/*", "../gen", "`files` has shop/v2/*, but the output has no such file"),
-        ("shop/v1/*", "a\"; evil()", "shop/v1/* cannot be in"),
-        ("shop/v1/*", "/gen", "give a folder relative to the output"),
-    ] {
-        let refused = with(pattern, place).expect_err(place).to_string();
-        assert!(refused.contains(said), "{refused}");
-    }
-
-    let Some(modules) = es::node_modules() else { return };
-    let project = tempfile::tempdir().expect("a temporary directory");
-    es::make_project(project.path(), &modules);
-    emit(&es::request(&TypeScriptOptions::default(), request(&shop).types.expect("a folder has types")))
-        .write(&project.path().join("gen"))
-        .expect("writable");
-    folder.write(&project.path().join("queues")).expect("writable");
-    es::compile(&modules, project.path(), PROJECTS[0].1).unwrap_or_else(|said| panic!("{said}"));
-}
-
 #[test]
 fn the_runtime_may_be_a_package() {
     let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/shop");
     let language = Language::TypeScript(TypeScriptOptions { runtime: Runtime::Package, ..Default::default() });
-    let output = generate(&Request { language, ..request(&shop) }).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let output = generate(&Request { language, ..case_request(&shop) }).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let text = |name: &str| output.files.iter().find(|file| file.path == Path::new(name)).expect("it is emitted").text.as_str();
     assert!(text("index.ts").contains("export * from \"qwerq\";"));
     assert!(text("queues.ts").contains("import { connectClient, makeOutbox, makeQueue, makeService } from \"qwerq\";"));
     assert!(text("queues.ts").contains("// Runtime: the package qwerq >="));
     assert!(!output.files.iter().any(|file| file.path.starts_with("qwerq")), "it is no part of the output");
-}
-
-/// Projects of every kind: Node with `.js`, browsers without Node's types and without a suffix, type strippers with `.ts`, which take no enums.
-const PROJECTS: [(ImportSuffix, &str); 3] = [
-    (ImportSuffix::Js, r#""module": "nodenext", "lib": ["es2022", "esnext.disposable"], "types": ["node"]"#),
-    (
-        ImportSuffix::None,
-        r#""module": "esnext", "moduleResolution": "bundler", "lib": ["es2022", "esnext.disposable", "dom"], "types": []"#,
-    ),
-    (
-        ImportSuffix::Ts,
-        r#""module": "nodenext", "lib": ["es2023", "esnext", "dom"], "types": [], "allowImportingTsExtensions": true,
-            "erasableSyntaxOnly": true"#,
-    ),
-];
-
-#[test]
-fn emitted_trees_compile_at_the_strictest_settings() {
-    let Some(modules) = es::node_modules() else { return };
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    es::make_project(folder.path(), &modules);
-    for (suffix, settings) in PROJECTS {
-        let project = folder.path().join(format!("{suffix:?}"));
-        let language = Language::TypeScript(TypeScriptOptions {
-            import_suffix: suffix,
-            erasable_syntax: suffix == ImportSuffix::Ts,
-            ..Default::default()
-        });
-        for case in cases() {
-            let request = Request { language: language.clone(), ..crate::support::request(&case.join("in")) };
-            let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
-            output.write(&project.join(case.file_name().expect("a case has a name"))).expect("writable");
-        }
-        let words = tempfile::tempdir().expect("a temporary directory");
-        crate::support::words::write(words.path());
-        let output = generate(&crate::support::request_in(language, words.path())).unwrap_or_else(|found| panic!("{found}"));
-        output.write(&project.join("words")).expect("writable");
-        es::compile(&modules, &project, settings).unwrap_or_else(|said| panic!("{suffix:?}:\n{said}"));
-    }
 }

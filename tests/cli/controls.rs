@@ -4,14 +4,9 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::cli::{contains_all, done, fails, json_lines, words};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-
-/// The arguments of a command line without quotes.
-pub(crate) fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 /// The queue `orders` with the groups `crm` and `mail`.
 fn with_groups() -> Broker {

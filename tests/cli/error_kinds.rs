@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
-use crate::controls::words;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stdout};
+use crate::support::cli::{contains_all, done, fails, json_lines, stdout, words};
 use crate::support::raw::Raw;
 
 /// Gives `orders` a dead letter of the group `billing` for each error.

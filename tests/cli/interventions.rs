@@ -3,9 +3,8 @@
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
-use crate::controls::words;
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::cli::{contains_all, done, fails, json_lines, words};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 

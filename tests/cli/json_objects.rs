@@ -2,9 +2,8 @@
 
 use serde_json::Value;
 
-use crate::controls::words;
 use crate::support::broker::Broker;
-use crate::support::cli::{data, done, json_lines};
+use crate::support::cli::{data, done, json_lines, words};
 use crate::support::http::ask;
 
 #[test]

@@ -4,9 +4,8 @@ use qwerq_proto::wire::control::Change;
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
-use crate::controls::words;
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::cli::{contains_all, done, fails, json_lines, words};
 use crate::support::project::register;
 use crate::support::raw::Raw;
 

@@ -18,8 +18,6 @@ mod demo;
 mod effects;
 // Dead letters by their error, and redrives at a rate.
 mod error_kinds;
-// The first page of the help, and the ways to write a command.
-mod first_steps;
 // Text, addresses and variables in the forms in which people have them.
 mod forms;
 // `message`: looking at single messages, and retrying, rejecting or dropping one.
@@ -61,6 +59,4 @@ mod terminal;
 // Tokens with rights.
 mod tokens;
 
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

@@ -2,9 +2,8 @@
 
 use qwerq_proto::{Opcode, wire};
 
-use crate::controls::words;
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails};
+use crate::support::cli::{contains_all, done, fails, words};
 use crate::support::project::register;
 use crate::support::raw::Raw;
 

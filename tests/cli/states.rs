@@ -3,9 +3,8 @@
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
-use crate::controls::words;
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, with_stdin};
+use crate::support::cli::{contains_all, done, fails, json_lines, with_stdin, words};
 use crate::support::raw::Raw;
 
 fn json(broker: &Broker, line: &str) -> Vec<Value> {

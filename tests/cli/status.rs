@@ -9,10 +9,9 @@ use qwerq_proto::{Opcode, wire};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::controls::words;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout, words};
 use crate::support::http::ask;
 use crate::support::patience::{Patient, until};
 use crate::support::raw::Raw;

@@ -121,7 +121,7 @@ impl Go {
         assert!(generate(broker, "go", &folder.path().join("queues"), &[]).status.success());
         fs::copy(data("go/main.go"), folder.path().join("main.go")).expect("copied");
         let built =
-            Command::new("go").args(["build", "-o", "conversation", "."]).current_dir(folder.path()).env("GOFLAGS", "-mod=mod").output();
+            Command::new("go").args(["build", "-o", "conversation", "."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
         let built = built.expect("go starts");
         assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
         Go(folder)

@@ -63,7 +63,7 @@ fn a_go_program_holds_every_conversation_with_the_broker() {
     let broker = broker();
     let (_dir, path) = module(&broker);
     let build = ["test", "-race", "-c", "-o", "conversation"];
-    let built = Command::new("go").args(build).current_dir(&path).env("GOFLAGS", "-mod=mod").output().expect("go starts");
+    let built = Command::new("go").args(build).current_dir(&path).env("GOFLAGS", go::FLAGS).output().expect("go starts");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let mut conversation = Command::new(path.join("conversation"));
     conversation.arg("-test.v").current_dir(&path).env("QWERQ_BROKER", broker.broker()).env("QWERQ_AUTH_TOKEN", TOKEN);
@@ -109,7 +109,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
             // It tests the program above it.
             write("main.go", &program);
             write("main_test.go", &block.text);
-            let tested = Command::new("go").args(["test", "-race", "."]).current_dir(folder.path()).env("GOFLAGS", "-mod=mod").output();
+            let tested = Command::new("go").args(["test", "-race", "."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
             let tested = tested.expect("go starts");
             assert!(tested.status.success(), "docs/sdk-go.md:{}: {}", block.line, String::from_utf8_lossy(&tested.stdout));
             fs::remove_file(folder.path().join("main_test.go")).expect("it was written a moment ago");
@@ -119,7 +119,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
         if is_whole {
             program = block.text;
         }
-        let vetted = Command::new("go").args(["vet", "./..."]).current_dir(folder.path()).env("GOFLAGS", "-mod=mod").output();
+        let vetted = Command::new("go").args(["vet", "./..."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
         let vetted = vetted.expect("go starts");
         assert!(vetted.status.success(), "docs/sdk-go.md:{}: {}", block.line, String::from_utf8_lossy(&vetted.stderr));
     }
@@ -212,7 +212,7 @@ fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
     let what = "warning: a Go program with both billing and shipping panics when it starts: both have shop/v1/order.proto\n";
     let line = "files = { \"shop/v1/order.proto\" = \"example.com/shop/billing/shop/v1;shopv1\" }";
     assert!(warned.contains(what) && warned.contains(line), "{warned}");
-    let start = || Command::new("go").args(["run", "."]).current_dir(project.folder.path()).env("GOFLAGS", "-mod=mod").finish();
+    let start = || Command::new("go").args(["run", "."]).current_dir(project.folder.path()).env("GOFLAGS", go::FLAGS).finish();
     assert!(!start().status.success(), "the warning is right");
 
     project.write("qwerq.toml", &format!("{OUTPUTS}{line}\n"));

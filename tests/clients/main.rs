@@ -10,8 +10,6 @@ mod disturbances;
 mod go;
 // Go: the runtime as a module that programs depend on.
 mod go_module;
-// Rust: structs that are held to a contract while they compile.
-mod macros;
 // Outboxes of all languages, with the drivers of PostgreSQL.
 mod outbox;
 // Python: the generated client, and its types under mypy.
@@ -33,6 +31,4 @@ mod traces;
 // TypeScript: the generated client, in Node. In a browser it is in `http`.
 mod typescript;
 
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

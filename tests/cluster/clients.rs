@@ -88,7 +88,7 @@ fn go(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
     let is_source = |name: &str| name.ends_with(".go") && !name.ends_with("_test.go");
     copy(&root().join("sdk-templates/go/runtime"), &folder.path().join("qwerq"), is_source);
     fs::copy(root().join("tests/data/cluster/failover.go"), folder.path().join("main.go")).expect("copied");
-    let built = Command::new("go").args(["build", "-o", "failover", "."]).current_dir(folder.path()).env("GOFLAGS", "-mod=mod").output();
+    let built = Command::new("go").args(["build", "-o", "failover", "."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
     let built = built.expect("go starts");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     Some((Speaker::start(Command::new(folder.path().join("failover")), seeds), folder))

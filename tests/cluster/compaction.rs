@@ -18,7 +18,7 @@ fn files(nodes: &Nodes, id: u64) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn a_node_keeps_its_identity_its_vote_and_its_log_at_whatever_step_a_compaction_is_killed() {
-    if has_compacted() {
+    if has_compacted(qwerq_broker::compaction::compact) {
         return;
     }
     let mut nodes = Nodes::new(1, 1);

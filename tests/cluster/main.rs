@@ -62,12 +62,4 @@ mod upgrade;
 // Load, and the books about it.
 mod checker;
 
-#[expect(dead_code, reason = "the journal's tests use all of it")]
-#[path = "../../broker/tests/journal/rng.rs"]
-mod rng;
-#[expect(dead_code, reason = "the tests of SQS use all of it")]
-#[path = "../sqs/client.rs"]
-mod sqs;
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use crate::checker::Load;
-use crate::rng::Rng;
 use crate::support::nodes::Nodes;
+use crate::support::rng::Rng;
 
 /// Rounds where nobody says for how long.
 const ROUNDS: u64 = 5;

@@ -15,7 +15,6 @@ use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, Opcode};
 use serde_json::{Value, json};
 
-use crate::sqs::Sqs;
 use crate::support::broker::{Broker, binary, instead};
 use crate::support::child::Finish;
 use crate::support::disk::SmallDisk;
@@ -26,6 +25,7 @@ use crate::support::raw::{Raw, header};
 use crate::support::records::{message, records};
 use crate::support::regions::{numbers, order, register};
 use crate::support::session::{Ended, Session};
+use crate::support::sqs::Sqs;
 
 /// The orders below this digit are the parts of their round's report.
 const PARTS: u32 = 6;

@@ -1,11 +1,12 @@
 //! A rolling upgrade under load, and the way back.
 //!
-//! `QWERQ_OLDER_BINARY` names the older `qwer-q`. Without it this build plays both versions, so that the test itself stays in order.
+//! `QWERQ_OLDER_BINARY` names the older `qwer-q`. `cargo xtask test --only compat` sets it to the last release.
 
 use crate::checker::Load;
 use crate::support::broker::binary;
 use crate::support::cli::{stderr, stdout};
 use crate::support::nodes::Nodes;
+use crate::support::report::skipped;
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -52,7 +53,10 @@ impl Rollout {
 
 #[test]
 fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
-    let older = std::env::var("QWERQ_OLDER_BINARY").unwrap_or_else(|_| binary().to_owned());
+    let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
+        skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test cluster --only compat`");
+        return;
+    };
     let mut nodes = Nodes::new(3, 3);
     ALL.into_iter().for_each(|id| nodes.use_binary(id, &older));
     nodes.form();

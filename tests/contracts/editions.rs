@@ -1,4 +1,4 @@
-//! A file in an edition is an ordinary file. `codegen/tests/verdicts` compares the compiler with protoc.
+//! A file in an edition is an ordinary file. `codegen/tests/toolchains/verdicts` compares the compiler with protoc.
 
 use std::fs;
 

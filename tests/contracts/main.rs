@@ -24,13 +24,9 @@ mod rules_option;
 mod size;
 // `schema get` gives text that compiles to the same contract.
 mod text;
-// Payloads are checked by the rules of docs/contracts.md.
-mod validation;
 // History, rollback, retirement, deletion, diff.
 mod versions;
 // Whom new versions break, by what clients read.
 mod who_breaks;
 
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

@@ -49,8 +49,6 @@ mod schedules;
 mod slow_links;
 // Messages that come again later and lose no attempt.
 mod snooze;
-// Streams: what they keep, and groups that seek.
-mod streams;
 // Latest times, unique keys, and messages that wait for parts.
 mod ties;
 // TLS on both ports, and certificates that change.
@@ -60,6 +58,4 @@ mod workers;
 // Messages that no group takes, and the counts of a change.
 mod unmatched;
 
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

@@ -18,19 +18,6 @@ use crate::support::http::ask;
 use crate::support::patience::{Patient, connect, until};
 use crate::support::raw::Raw;
 
-impl Certificates {
-    fn broker(&self, more: &[&str]) -> Broker {
-        let flags = self.flags();
-        Broker::start(&flags.iter().map(String::as_str).chain(more.iter().copied()).collect::<Vec<_>>())
-    }
-
-    /// A client command by TLS, that trusts the authority of this folder.
-    fn run(&self, broker: &Broker, args: &[&str]) -> std::process::Output {
-        let mut command = broker.command(args);
-        command.env("QWERQ_BROKER", format!("qwerqs://{}", broker.address)).env("QWERQ_TLS_CA", self.path("ca.pem")).finish()
-    }
-}
-
 /// GETs a page by TLS. The certificate that was shown, and the answer.
 fn get(address: SocketAddr, certificates: &Certificates, path: &str) -> (Vec<u8>, String) {
     let mut stream = certificates.speak(connect(address));

@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
+use crate::support::go;
 use crate::support::http::ask;
 use crate::support::postgres::Postgres;
 use crate::support::relay::Relay;
-use crate::support::tool;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -25,7 +25,7 @@ fn text(file: &str) -> String {
 
 /// The project that the files make together; none, and said so, without Go.
 fn project(files: &[&str]) -> Option<Value> {
-    if !tool::are_installed(&["go"]) {
+    if go::is_missing() {
         return None;
     }
     let files = files.iter().map(|file| root().join(file));

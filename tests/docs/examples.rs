@@ -11,7 +11,7 @@ use crate::support::examples::{
 };
 use crate::support::patience::until;
 use crate::support::program::Program;
-use crate::support::{cargo, python, report, tool};
+use crate::support::{cargo, go, node, python, report, tool};
 
 fn check(broker: &Broker, folder: &Path) -> Output {
     broker.run(&["gen", "--lang", "rust", "--check", "--out", folder.to_str().expect("a path in UTF-8")])
@@ -209,7 +209,7 @@ fn the_services_in_python_pass_their_own_tests() {
 
 #[test]
 fn the_pipeline_ships_every_order_though_two_are_too_large() {
-    if !tool::are_installed(&["npm", "go"]) {
+    if node::node_modules().is_none() || go::is_missing() {
         return;
     }
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/pipeline/run.sh");

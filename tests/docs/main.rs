@@ -4,8 +4,6 @@
 mod chart;
 // The compose files.
 mod compose;
-// Documents agree with the code and with each other.
-mod consistency;
 // The services of `examples/`, and their generated code.
 mod examples;
 // README, quickstart and the examples that are made of commands.
@@ -19,6 +17,4 @@ mod shop;
 // The unit for systemd, and the notices of the broker.
 mod systemd;
 
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

@@ -11,7 +11,7 @@ use crate::support::broker::Broker;
 use crate::support::examples::WAYS;
 use crate::support::http::ask;
 use crate::support::page::{Block, Page, without_ids_and_times};
-use crate::support::{report, tool};
+use crate::support::{go, python, report, tool};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -119,7 +119,7 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
 #[test]
 fn the_first_five_minutes_go_as_the_quickstart_shows() {
     let Some(modules) = node_modules() else { return };
-    if !tool::are_installed(&["go"]) {
+    if go::is_missing() {
         return;
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -130,13 +130,11 @@ fn the_first_five_minutes_go_as_the_quickstart_shows() {
 
 #[test]
 fn the_first_five_minutes_in_python_go_as_their_page_shows() {
-    let python = root().join("target/python");
-    let is_there = python.is_dir() || report::skipped(&format!("{} is not there: `cargo xtask test docs` makes it", python.display()));
-    if !is_there {
+    if python::interpreter().is_none() {
         return;
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
-    symlink(python, folder.path().join(".venv")).expect("the folder is ours");
+    symlink(report::in_target("python"), folder.path().join(".venv")).expect("the folder is ours");
     let compared = Page::read("docs/quickstart-python.md").run(&Broker::start(&[]), folder.path(), |_| {});
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
 }

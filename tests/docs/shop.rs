@@ -24,12 +24,12 @@ use crate::support::relay::Relay;
 use crate::support::report::installed;
 use crate::support::repository::git;
 use crate::support::signal::signal;
-use crate::support::{browser, python, tool};
+use crate::support::{browser, go, python, tool};
 
 /// A copy of the shop. It gets the packages that `cargo xtask test` has installed, so `run.sh` downloads none.
 fn copy() -> Option<TempDir> {
     let modules = installed(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/outbox/typescript/node_modules"))?;
-    let python = python::interpreter().filter(|_| tool::are_installed(&["npm", "go", "git"]))?;
+    let python = python::interpreter().filter(|_| tool::are_installed(&["npm", "git"]) && !go::is_missing())?;
     let project = tempfile::tempdir().expect("a temporary directory");
     copy_sources(&folder("shop"), project.path());
     symlink(modules, project.path().join("web/node_modules")).expect("a link");

@@ -16,7 +16,6 @@ use serde_json::Value;
 use crate::compaction::compact;
 use crate::load::{Contents, History};
 use crate::repair::delivered_with_a_new_one;
-use crate::rng::Rng;
 use crate::run::{Run, runner};
 use crate::support::broker::Broker;
 use crate::support::broker::binary;
@@ -24,6 +23,7 @@ use crate::support::child::Finish;
 use crate::support::cli::{stderr, stdout};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
+use crate::support::rng::Rng;
 
 const PAGE: u64 = 4_096;
 /// Answers that a client gets before a checkpoint, and after it. Many more later ones would purge all that the store has.

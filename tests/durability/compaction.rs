@@ -27,7 +27,7 @@ pub(crate) fn compact(data: &Path) -> Value {
 
 #[test]
 fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
-    if has_compacted() {
+    if has_compacted(qwerq_broker::compaction::compact) {
         return;
     }
     let mut broker = Broker::start(&[]);

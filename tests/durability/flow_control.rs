@@ -186,7 +186,7 @@ fn files(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn an_older_version_refuses_format_4_and_changes_nothing() {
     let Ok(older) = std::env::var(OLDER) else {
-        return crate::support::report::say("Skipped: it needs an older binary; `cargo xtask older BINARY` runs it");
+        return crate::support::report::say("Skipped: it needs a release from before format 4; `cargo xtask older BINARY` runs it");
     };
     let mut broker = furnished();
     broker.kill();

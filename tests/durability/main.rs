@@ -48,9 +48,4 @@ mod load;
 // Runs that `cargo xtask crashes` makes longer.
 mod run;
 
-#[expect(dead_code, reason = "the journal's tests use all of it")]
-#[path = "../../broker/tests/journal/rng.rs"]
-mod rng;
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

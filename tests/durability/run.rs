@@ -5,8 +5,8 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::rng::Rng;
 use crate::support::broker::{binary, instead};
+use crate::support::rng::Rng;
 
 /// Decides what happens.
 const SEED: &str = "QWERQ_CRASH_SEED";

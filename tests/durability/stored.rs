@@ -163,8 +163,8 @@ pub(crate) fn use_everything(broker: &Broker) {
 #[test]
 fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
     let Ok(older) = std::env::var(OLDER) else {
-        // CI has no older binary either, so this is no failure there.
-        return crate::support::report::say("Skipped: it needs an older binary; `cargo xtask older BINARY` runs it");
+        crate::support::report::skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test durability --only compat`");
+        return;
     };
     for kill in [false, true] {
         let home = tempfile::tempdir().expect("a temporary directory");

@@ -21,9 +21,4 @@ mod sources;
 // What generated consumers say that they read.
 mod subset;
 
-#[expect(dead_code, reason = "the journal's tests use all of it")]
-#[path = "../../broker/tests/journal/rng.rs"]
-mod rng;
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

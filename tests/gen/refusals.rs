@@ -270,7 +270,7 @@ fn a_legal_schema_never_gives_code_that_does_not_compile() {
         fs::rename(project.path(from), to).expect("it was written");
     }
     node::compile(&modules, folder.path());
-    let vet = Command::new("go").args(["vet", "./..."]).current_dir(module.path()).env("GOFLAGS", "-mod=mod").output().expect("go starts");
+    let vet = Command::new("go").args(["vet", "./..."]).current_dir(module.path()).env("GOFLAGS", go::FLAGS).output().expect("go starts");
     assert!(vet.status.success(), "{}", String::from_utf8_lossy(&vet.stderr));
 }
 

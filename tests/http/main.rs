@@ -23,6 +23,4 @@ mod traces;
 // `/ws`: the protocol over WebSocket.
 mod websocket;
 
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

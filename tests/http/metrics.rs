@@ -245,3 +245,13 @@ fn many_queues_are_a_small_page() {
     assert_eq!(sample(&page, "qwerq_queues"), 20_000.0);
     assert_eq!(sample(&page, "qwerq_queue_depth{queue=\"_all\"}"), 0.0);
 }
+
+#[test]
+fn prometheus_takes_the_configuration() {
+    if !crate::support::tool::are_installed(&["promtool"]) {
+        return;
+    }
+    let file = crate::support::root().join("docs/monitoring/prometheus.yml");
+    let checked = Command::new("promtool").args(["check", "config", "--syntax-only"]).arg(file).output().expect("it is installed");
+    assert!(checked.status.success(), "{checked:?}");
+}

@@ -2,10 +2,9 @@
 
 use std::process::Command;
 
-use crate::controls::words;
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, data, done, fails, json_lines, stdout};
+use crate::support::cli::{contains_all, data, done, fails, json_lines, stdout, words};
 
 #[test]
 fn the_help_lists_the_commands_by_when_they_are_needed() {

@@ -3,14 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use crate::support::tool;
+use crate::support::root;
 use qwerq_proto::{Class, ErrorCode};
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
 
 /// Every Markdown file under `folder`.
 fn pages(folder: &Path) -> Vec<PathBuf> {
@@ -103,16 +98,6 @@ fn the_image_is_built_with_the_pinned_toolchain() {
     assert!(dockerfile.contains(&format!("FROM rust:{version}-slim-")), "the Dockerfile builds with another Rust than {version}");
     let label = format!("org.opencontainers.image.version=\"{}\"", env!("CARGO_PKG_VERSION"));
     assert!(dockerfile.contains(&label), "the image's label says another version than Cargo.toml: {label}");
-}
-
-#[test]
-fn prometheus_takes_the_configuration() {
-    if !tool::are_installed(&["promtool"]) {
-        return;
-    }
-    let file = root().join("docs/monitoring/prometheus.yml");
-    let checked = Command::new("promtool").args(["check", "config", "--syntax-only"]).arg(file).output().expect("it is installed");
-    assert!(checked.status.success(), "{checked:?}");
 }
 
 /// The anchor that forges give a heading.

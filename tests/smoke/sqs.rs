@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::client::{Sqs, bodies, outcome, result, start, text};
 use crate::support::raw::Raw;
 use crate::support::records::{keeping, message, records};
+use crate::support::sqs::{Sqs, bodies, outcome, result, start, text};
 
 const MIB: usize = 1 << 20;
 

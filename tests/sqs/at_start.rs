@@ -5,13 +5,13 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::client::{Sqs, bodies, code, start};
 use crate::support::broker::{Broker, binary};
 use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr, stdout};
 use crate::support::nodes::Nodes;
 use crate::support::patience::until;
+use crate::support::sqs::{Sqs, bodies, code, start};
 
 const ORDERS: &str = "[[queue]]\nname = \"orders\"\nvisibility_timeout = \"77s\"\n";
 

@@ -5,10 +5,10 @@ use std::thread;
 
 use serde_json::json;
 
-use crate::client::{Sqs, bodies, result};
 use crate::support::certificates::Certificates;
 use crate::support::nodes::Nodes;
 use crate::support::patience::{connect, until};
+use crate::support::sqs::{Sqs, bodies, result};
 
 const PORT: [&str; 2] = ["--sqs-port", "0"];
 

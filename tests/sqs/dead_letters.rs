@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{Queue, Sqs, bodies, start, text};
 use crate::support::cli::done;
 use crate::support::patience::until;
+use crate::support::sqs::{Queue, Sqs, bodies, start, text};
 
 /// Lets messages fail in a queue that allows one receive, until they are in `dead`.
 fn give_up(source: &Queue<'_>, dead: &Queue<'_>, bodies: &[&str]) {

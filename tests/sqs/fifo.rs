@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{Queue, Sqs, bodies, code, start};
 use crate::support::patience::until;
+use crate::support::sqs::{Queue, Sqs, bodies, code, start};
 
 /// Sends each body to the group that its first letter names.
 fn send(queue: &Queue<'_>, bodies: &[&str]) -> Vec<Value> {

@@ -2,16 +2,12 @@
 
 // `serve --apply`: the queues of a file exist when the broker is ready.
 mod at_start;
-// A client of the JSON protocol, and its queues.
-mod client;
 // Followers that pass requests to the leader.
 mod cluster;
 // Redrive policies and move tasks.
 mod dead_letters;
 // Order, groups and deduplication in FIFO queues.
 mod fifo;
-// Bodies, attributes and batches.
-mod messages;
 // What `export`, `apply`, `queue dump` and `queue load` carry.
 mod moving;
 // Queues that SQS clients share with typed clients, with REST and with other groups.
@@ -27,6 +23,4 @@ mod sdks;
 // Receipt handles, visibility timeouts and long polls.
 mod visibility;
 
-// What all areas share.
-#[path = "../support/mod.rs"]
-mod support;
+use qwerq_test_support as support;

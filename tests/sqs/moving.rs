@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{Queue, start, text};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr, stdout};
 use crate::support::project::Project;
+use crate::support::sqs::{Queue, start, text};
 
 fn empty_project() -> Project {
     Project { folder: tempfile::tempdir().expect("a temporary directory") }

@@ -5,12 +5,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use qwerq_broker::timestamp::parse_ms;
 use serde_json::{Value, json};
 
-use crate::client::{Sqs, bodies, code, start, text};
 use crate::support::broker::Broker;
 use crate::support::cli::{done, stdout};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
+use crate::support::sqs::{Sqs, bodies, code, start, text};
 
 /// `Order { id: "o-1", total_cents: 990 }`
 const ORDER: &[u8] = b"\n\x03o-1\x10\xde\x07";

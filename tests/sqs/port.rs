@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::client::{Sqs, code, start};
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::cli::stdout;
 use crate::support::http::ask;
 use crate::support::patience::{Patient, connect, until};
+use crate::support::sqs::{Sqs, code, start};
 
 /// It has the characters that end the parts of the header Authorization.
 const ADMIN: &str = "a/b, c/aws4_request";

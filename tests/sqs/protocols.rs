@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::client::{Sqs, code, result, start};
 use crate::support::http::Answer;
+use crate::support::sqs::{Sqs, code, result, start};
 
 fn query(sqs: &Sqs<'_>, path: &str, form: &str) -> Answer {
     sqs.post(path, &[("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")], form.as_bytes())

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::client::{Sqs, code, start};
 use crate::support::cli::json_lines;
+use crate::support::sqs::{Sqs, code, start};
 
 #[test]
 fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {

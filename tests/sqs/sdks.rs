@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::client::start;
 use crate::support::child::Finish;
 use crate::support::cli::{stderr, stdout};
 use crate::support::report::{in_target, installed};
+use crate::support::sqs::start;
 use crate::support::tool::are_installed;
 
 /// A message has its queue, its body, its count of receives, the source of a dead letter, and its attributes.

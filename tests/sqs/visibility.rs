@@ -5,10 +5,10 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::client::{Sqs, bodies, code, start};
 use crate::support::broker::Broker;
 use crate::support::http::ask;
 use crate::support::patience::{connect, until};
+use crate::support::sqs::{Sqs, bodies, code, start};
 
 /// The receives that wait for a message of `orders`.
 fn waiting(broker: &Broker) -> Value {

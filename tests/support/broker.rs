@@ -17,18 +17,21 @@ use super::protection::{ADMIN, Protection};
 use super::signal;
 
 /// The binary under test: that of this build, or the one that `QWERQ_TEST_BINARY` names. Tests of load and memory get a release build so.
-pub(crate) fn binary() -> &'static str {
-    static OTHER: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("QWERQ_TEST_BINARY").ok());
-    OTHER.as_deref().unwrap_or(env!("CARGO_BIN_EXE_qwer-q"))
+pub fn binary() -> &'static str {
+    static BINARY: LazyLock<String> = LazyLock::new(|| {
+        let named = std::env::var("QWERQ_TEST_BINARY").or_else(|_| std::env::var("CARGO_BIN_EXE_qwer-q"));
+        named.unwrap_or_else(|_| super::report::profile_dir().join("qwer-q").display().to_string())
+    });
+    &BINARY
 }
 
 /// A command that runs another binary in place of this build's, with further flags.
-pub(crate) fn instead(binary: &str, flags: &str) -> Vec<String> {
+pub fn instead(binary: &str, flags: &str) -> Vec<String> {
     ["sh", "-c", &format!("shift; exec '{binary}' \"$@\" {flags}"), "sh"].map(str::to_owned).into()
 }
 
 /// A running broker; killed when dropped.
-pub(crate) struct Broker {
+pub struct Broker {
     child: Child,
     /// The command that runs the binary, for which nothing stands where it runs by itself.
     runner: Vec<String>,
@@ -40,11 +43,11 @@ pub(crate) struct Broker {
     /// Removed in the end; `None` if it is the test's.
     _directory: Option<tempfile::TempDir>,
     /// Where the protocol is spoken.
-    pub(crate) address: SocketAddr,
+    pub address: SocketAddr,
     /// Where HTTP is spoken.
-    pub(crate) http: SocketAddr,
+    pub http: SocketAddr,
     /// Where SQS is spoken, if that port is on.
-    pub(crate) sqs: Option<SocketAddr>,
+    pub sqs: Option<SocketAddr>,
 }
 
 /// A process that is ready, and its addresses as [`Broker`] has them.
@@ -52,12 +55,12 @@ type Ready = (Child, SocketAddr, SocketAddr, Option<SocketAddr>);
 
 impl Broker {
     /// Starts a broker on an empty directory with further flags of `serve`, and waits until it is ready.
-    pub(crate) fn start(args: &[&str]) -> Broker {
+    pub fn start(args: &[&str]) -> Broker {
         Broker::start_with(args, &[])
     }
 
     /// The same with environment variables.
-    pub(crate) fn start_with(args: &[&str], environment: &[(&str, &str)]) -> Broker {
+    pub fn start_with(args: &[&str], environment: &[(&str, &str)]) -> Broker {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().join("data");
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
@@ -67,7 +70,7 @@ impl Broker {
     }
 
     /// Starts a broker that speaks TLS only, and lets nobody in without a token. Commands that are addressed to it have the admin's.
-    pub(crate) fn protected(args: &[&str]) -> Broker {
+    pub fn protected(args: &[&str]) -> Broker {
         let protection = Protection::new();
         let flags = protection.flags();
         let args: Vec<&str> = flags.iter().map(String::as_str).chain(args.iter().copied()).collect();
@@ -77,13 +80,13 @@ impl Broker {
     }
 
     /// Starts a broker on a data directory of the test's, run by a command that becomes it, such as `nsenter`.
-    pub(crate) fn start_by(runner: Vec<String>, data: PathBuf) -> Broker {
+    pub fn start_by(runner: Vec<String>, data: PathBuf) -> Broker {
         let (child, address, http, sqs) = spawn(&runner, &data, &[], &[]);
         Broker { child, runner, args: Vec::new(), environment: Vec::new(), protection: None, data, _directory: None, address, http, sqs }
     }
 
     /// The same for a broker that may refuse to start: how it ended.
-    pub(crate) fn try_start_by(runner: Vec<String>, data: PathBuf) -> Result<Broker, ExitStatus> {
+    pub fn try_start_by(runner: Vec<String>, data: PathBuf) -> Result<Broker, ExitStatus> {
         let (child, address, http, sqs) = try_spawn(&runner, &data, &[], &[])?;
         Ok(Broker {
             child,
@@ -100,14 +103,14 @@ impl Broker {
     }
 
     /// Starts `qwer-q demo` on free ports, and waits until its shop has reached the present. Its temporary folder is in [`Broker::data`].
-    pub(crate) fn demo(environment: &[(&str, &str)]) -> Broker {
+    pub fn demo(environment: &[(&str, &str)]) -> Broker {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().to_owned();
         let mut command = Command::new(binary());
         command.args(["demo", "--port", "0", "--metrics-port", "0"]).env("TMPDIR", &data).envs(environment.iter().copied());
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary starts");
         let stdout = child.stdout.take().expect("stdout is piped");
-        // The shop prints nothing while it works through its past, but it writes all the time.
+        // Stdout stays silent while the demo seeds its history, so disk writes count as progress.
         let mut wait = Wait::default();
         while !is_readable(&stdout, Duration::ZERO) {
             if !wait.goes_on(written_bytes(&child)) {
@@ -120,22 +123,22 @@ impl Broker {
     }
 
     /// The address that clients are given.
-    pub(crate) fn broker(&self) -> String {
+    pub fn broker(&self) -> String {
         let scheme = if self.protection.is_some() { "qwerqs://" } else { "" };
         format!("{scheme}{}", self.address)
     }
 
     /// The data directory.
-    pub(crate) fn data(&self) -> &Path {
+    pub fn data(&self) -> &Path {
         &self.data
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// What the process has used of the processor since it began, in ticks of the kernel.
-    pub(crate) fn cpu(&self) -> u64 {
+    pub fn cpu(&self) -> u64 {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("the broker runs");
         let fields = stat.rsplit_once(") ").expect("a name in brackets").1.split(' ');
         // In user mode and in the kernel.
@@ -143,36 +146,36 @@ impl Broker {
     }
 
     /// SIGKILL, at once.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         self.child.kill().expect("the broker runs");
         self.child.wait().expect("the broker was ours");
     }
 
     /// SIGTERM, and the exit status.
     #[track_caller]
-    pub(crate) fn terminate(&mut self) -> ExitStatus {
+    pub fn terminate(&mut self) -> ExitStatus {
         self.ask_to_stop();
         self.ended()
     }
 
     /// SIGTERM.
-    pub(crate) fn ask_to_stop(&self) {
+    pub fn ask_to_stop(&self) {
         self.signal(Signal::TERM);
     }
 
     /// Any signal.
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         signal::signal(&self.child, signal);
     }
 
     /// The exit status, when it has ended.
     #[track_caller]
-    pub(crate) fn ended(&mut self) -> ExitStatus {
+    pub fn ended(&mut self) -> ExitStatus {
         self.child.finish().status
     }
 
     /// Starts again on the same directory, on new ports.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         let (child, address, http, sqs) = spawn(&self.runner, &self.data, &self.args, &self.environment);
         self.child = child;
         self.address = address;
@@ -181,31 +184,31 @@ impl Broker {
     }
 
     /// Starts again on the same directory without waiting for anything; what it says on stdout.
-    pub(crate) fn launch(&mut self) -> Patient<ChildStdout> {
+    pub fn launch(&mut self) -> Patient<ChildStdout> {
         let (child, stdout) = launch(&self.runner, &self.data, &self.args, &self.environment);
         self.child = child;
         Patient::new("the broker says something", stdout)
     }
 
-    pub(crate) fn is_running(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.child.try_wait().expect("the broker was ours").is_none()
     }
 
     /// Runs a client command of the binary against this broker.
     #[track_caller]
-    pub(crate) fn run(&self, args: &[&str]) -> Output {
+    pub fn run(&self, args: &[&str]) -> Output {
         self.command(args).finish()
     }
 
     /// A client command of the binary, addressed to this broker.
-    pub(crate) fn command(&self, args: &[&str]) -> Command {
+    pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
         self.tell(command.args(args));
         command
     }
 
     /// Tells a client, by its environment, how it gets in.
-    pub(crate) fn tell(&self, client: &mut Command) {
+    pub fn tell(&self, client: &mut Command) {
         client.env("QWERQ_BROKER", self.broker()).env_remove("QWERQ_AUTH_TOKEN");
         if let Some(protection) = &self.protection {
             protection.tell(client);
@@ -214,7 +217,7 @@ impl Broker {
 
     /// A service whose token allows just this, such as `--publish orders`. Where the broker is open to everybody, it has none.
     #[track_caller]
-    pub(crate) fn service(&self, program: impl AsRef<OsStr>, rights: &[&str]) -> Command {
+    pub fn service(&self, program: impl AsRef<OsStr>, rights: &[&str]) -> Command {
         let mut service = Command::new(program);
         self.tell(&mut service);
         if let Some(protection) = &self.protection {
@@ -225,7 +228,7 @@ impl Broker {
 
     /// Has commands from now on do with a token that allows just this, if the broker has tokens.
     #[track_caller]
-    pub(crate) fn limit(&self, rights: &[&str]) {
+    pub fn limit(&self, rights: &[&str]) {
         if let Some(protection) = &self.protection {
             protection.show(self.token(protection, rights));
         }
@@ -241,7 +244,7 @@ impl Broker {
     }
 
     /// GET on the HTTP port: status and body.
-    pub(crate) fn get(&self, path: &str) -> (u16, String) {
+    pub fn get(&self, path: &str) -> (u16, String) {
         if let Some(protection) = &self.protection {
             return protection.get(self.http, path);
         }
@@ -250,7 +253,7 @@ impl Broker {
     }
 
     /// A sample of /metrics, by its name and labels.
-    pub(crate) fn metric(&self, name: &str) -> f64 {
+    pub fn metric(&self, name: &str) -> f64 {
         let (_, body) = self.get("/metrics");
         let line = body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line.unwrap_or_else(|| panic!("{name} is in {body}")).parse().expect("a number")
@@ -310,6 +313,6 @@ fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<Ready, ExitStatu
 }
 
 /// The address of a port in the line that says that a broker is ready.
-pub(crate) fn address_in(line: &str, name: &str) -> Option<SocketAddr> {
+pub fn address_in(line: &str, name: &str) -> Option<SocketAddr> {
     line.split_once(&format!("{name} "))?.1.split([',', '\n']).next()?.trim().parse().ok()
 }

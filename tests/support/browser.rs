@@ -2,15 +2,15 @@
 //!
 //! Without Node, Chromium or the pinned packages they are skipped by name; in CI that is a failure.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use super::broker::Broker;
 use super::report::skipped;
 
 /// Where the tests and their packages are.
-pub(crate) fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/http/browser")
+pub fn folder() -> PathBuf {
+    crate::root().join("tests/http/browser")
 }
 
 /// Chromium's path.
@@ -19,9 +19,9 @@ fn chromium() -> PathBuf {
 }
 
 /// Whether there is all that a browser test needs; says so if not.
-pub(crate) fn is_ready() -> bool {
+pub fn is_ready() -> bool {
     let packages = folder().join("node_modules/playwright-core");
-    let protobuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/typescript/runtime");
+    let protobuf = crate::root().join("sdk-templates/typescript/runtime");
     let missing = if !chromium().is_file() {
         format!("{} is not there: install chromium, or set QWERQ_CHROMIUM", chromium().display())
     } else if !packages.is_dir() {
@@ -35,7 +35,7 @@ pub(crate) fn is_ready() -> bool {
 }
 
 /// Runs a file of tests against the broker, with `token` if it has one, and further environment variables.
-pub(crate) fn run(broker: &Broker, test: &str, token: &str, environment: &[(&str, &str)]) {
+pub fn run(broker: &Broker, test: &str, token: &str, environment: &[(&str, &str)]) {
     let done = Command::new("node")
         .args(["--test", test])
         .current_dir(folder())

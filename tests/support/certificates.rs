@@ -2,58 +2,69 @@
 
 use std::io::{Read, Write};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use qwerq_tls::{Trust, server_name};
 use rustls::{ClientConnection, StreamOwned};
 use tempfile::TempDir;
 
-use super::broker::binary;
+use super::broker::{Broker, binary};
 use super::child::Finish;
 
 /// A folder with an authority, and a certificate for `broker.test` and this machine.
-pub(crate) struct Certificates(TempDir);
+pub struct Certificates(TempDir);
 
 impl Certificates {
-    pub(crate) fn new() -> Certificates {
+    pub fn new() -> Certificates {
         let certificates = Certificates(tempfile::tempdir().expect("a temporary directory"));
         certificates.renew();
         certificates
     }
 
     /// Signs another certificate, which takes the place of the one before.
-    pub(crate) fn renew(&self) {
+    pub fn renew(&self) {
         let output = Command::new(binary()).args(["cert", "--host", "broker.test", "--out"]).arg(self.0.path()).finish();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn text(&self, name: &str) -> String {
         self.path(name).to_str().expect("an ASCII path").to_owned()
     }
 
     /// Speaks TLS on a connection to this machine, and trusts the authority. The handshake is made with the first bytes.
-    pub(crate) fn speak<S: Read + Write>(&self, stream: S) -> StreamOwned<ClientConnection, S> {
+    pub fn speak<S: Read + Write>(&self, stream: S) -> StreamOwned<ClientConnection, S> {
         let trust = Trust::file(&self.path("ca.pem")).and_then(|trust| trust.client(None)).expect("an authority");
         StreamOwned::new(ClientConnection::new(trust, server_name("localhost:0").expect("a name")).expect("a connection"), stream)
     }
 
     /// The flags by which a broker shows the certificate on all its ports.
-    pub(crate) fn flags(&self) -> Vec<String> {
+    pub fn flags(&self) -> Vec<String> {
         vec!["--tls-cert".to_owned(), self.text("broker.test.pem"), "--tls-key".to_owned(), self.text("broker.test.key")]
     }
 
     /// The flags by which a node asks other nodes for a certificate of the same authority, besides.
-    pub(crate) fn flags_of_member(&self) -> Vec<String> {
+    pub fn flags_of_member(&self) -> Vec<String> {
         [self.flags(), vec!["--tls-cluster-ca".to_owned(), self.text("ca.pem")]].concat()
     }
 
     /// The flags by which a node shows it to other nodes alone, and asks them for one of the same authority.
-    pub(crate) fn flags_of_node(&self) -> Vec<String> {
+    pub fn flags_of_node(&self) -> Vec<String> {
         let files = [("cert", "broker.test.pem"), ("key", "broker.test.key"), ("ca", "ca.pem")];
         files.into_iter().flat_map(|(flag, file)| [format!("--tls-cluster-{flag}"), self.text(file)]).collect()
+    }
+
+    pub fn broker(&self, more: &[&str]) -> Broker {
+        let flags = self.flags();
+        Broker::start(&flags.iter().map(String::as_str).chain(more.iter().copied()).collect::<Vec<_>>())
+    }
+
+    /// A client command by TLS, that trusts the authority of this folder.
+    pub fn run(&self, broker: &Broker, args: &[&str]) -> Output {
+        let mut command = broker.command(args);
+        command.env("QWERQ_BROKER", format!("qwerqs://{}", broker.address)).env("QWERQ_TLS_CA", self.path("ca.pem")).finish()
     }
 }

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use super::patience::{Wait, give_up};
 
 /// What ends in good time.
-pub(crate) trait Finish {
+pub trait Finish {
     /// Waits for the end, and gives what was said and not read before.
     fn finish(&mut self) -> Output;
 }

@@ -11,17 +11,17 @@ use super::http;
 
 /// A span as it arrived.
 #[derive(Debug, Clone)]
-pub(crate) struct Span {
+pub struct Span {
     /// The program that it is from.
-    pub(crate) service: String,
-    pub(crate) name: String,
-    pub(crate) trace_id: String,
-    pub(crate) span_id: String,
-    pub(crate) parent: String,
-    pub(crate) start: u64,
-    pub(crate) end: u64,
-    pub(crate) attributes: BTreeMap<String, String>,
-    pub(crate) failed: bool,
+    pub service: String,
+    pub name: String,
+    pub trace_id: String,
+    pub span_id: String,
+    pub parent: String,
+    pub start: u64,
+    pub end: u64,
+    pub attributes: BTreeMap<String, String>,
+    pub failed: bool,
 }
 
 /// The parts of OTLP that are looked at, by the numbers of opentelemetry-proto.
@@ -110,7 +110,7 @@ mod otlp {
 }
 
 /// Tells a collector of a span, as a program does that has no exporter.
-pub(crate) fn export(address: SocketAddr, span: &Span) {
+pub fn export(address: SocketAddr, span: &Span) {
     let text = |key: &str, text: &str| {
         let value = Some(otlp::AnyValue { value: Some(otlp::Value::Text(text.to_owned())) });
         otlp::KeyValue { key: key.to_owned(), value }
@@ -137,7 +137,7 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 /// Takes OTLP over HTTP on a port of its own and hands out what arrives.
-pub(crate) fn collector() -> (SocketAddr, Receiver<Span>) {
+pub fn collector() -> (SocketAddr, Receiver<Span>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("a bound address");
     let (arrived, spans) = channel();
@@ -178,7 +178,7 @@ pub(crate) fn collector() -> (SocketAddr, Receiver<Span>) {
 }
 
 /// The head and the body of an HTTP request.
-pub(crate) fn request(stream: &mut impl Read) -> (String, Vec<u8>) {
+pub fn request(stream: &mut impl Read) -> (String, Vec<u8>) {
     let mut bytes = Vec::new();
     let mut chunk = [0; 16 << 10];
     loop {

@@ -12,10 +12,12 @@ const DATA_DIR: &str = "QWERQ_TEST_COMPACT_DIR";
 const STEP: &str = "QWERQ_TEST_COMPACT_STEP";
 
 /// A test that calls [`killed_at`] calls this first, and returns if it says so: this process was only there to compact.
-pub(crate) fn has_compacted() -> bool {
+///
+/// Pass the broker's `compaction::compact`. It is an argument so that this crate does not depend on the broker.
+pub fn has_compacted<S, T, E: std::fmt::Debug>(compact: fn(&Path, &mut dyn FnMut(S)) -> Result<T, E>) -> bool {
     let (Some(data_dir), Ok(step)) = (std::env::var_os(DATA_DIR), std::env::var(STEP)) else { return false };
     let mut left: u32 = step.parse().expect("a number");
-    let compacted = qwerq_broker::compaction::compact(Path::new(&data_dir), &mut |_| match left.checked_sub(1) {
+    let compacted = compact(Path::new(&data_dir), &mut |_| match left.checked_sub(1) {
         Some(fewer) => left = fewer,
         None => kill_process(getpid(), Signal::KILL).expect("a process may end itself"),
     });
@@ -24,7 +26,7 @@ pub(crate) fn has_compacted() -> bool {
 }
 
 /// Compacts a directory, with kill -9 at a step, counted from 0. `false`: there is no such step, and the compaction has ended.
-pub(crate) fn killed_at(data_dir: &Path, step: u32) -> bool {
+pub fn killed_at(data_dir: &Path, step: u32) -> bool {
     let test = std::thread::current().name().expect("a test's thread has its name").to_owned();
     let mut command = Command::new(std::env::current_exe().expect("the test is a program"));
     let output = command.args(["--exact", &test]).env(DATA_DIR, data_dir).env(STEP, step.to_string()).finish();

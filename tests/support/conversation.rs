@@ -1,20 +1,20 @@
 //! What the conversation between all languages is held on: its files, and a broker with its contracts.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::broker::Broker;
 use super::cli::done;
 
 /// The languages that take part.
-pub(crate) const LANGUAGES: [&str; 4] = ["rust", "typescript", "go", "python"];
+pub const LANGUAGES: [&str; 4] = ["rust", "typescript", "go", "python"];
 
 /// A file of `tests/clients/conversation`.
-pub(crate) fn data(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/conversation").join(name)
+pub fn data(name: &str) -> PathBuf {
+    crate::root().join("tests/clients/conversation").join(name)
 }
 
 /// A broker with all contracts.
-pub(crate) fn broker() -> Broker {
+pub fn broker() -> Broker {
     let broker = Broker::start(&[]);
     let proto = data("everything.proto");
     let register = |queue: &str, more: &[&str]| {

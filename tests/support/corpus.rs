@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use super::report::{in_target, installed};
 
 /// One downloaded package.
-pub(crate) struct Package {
+pub struct Package {
     /// The folder's name: the package's name and version.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The folders whose files are taken.
     roots: Vec<PathBuf>,
     /// The folders that imports are relative to.
-    pub(crate) includes: Vec<PathBuf>,
+    pub includes: Vec<PathBuf>,
 }
 
 const GOOGLE: &str = "google-proto-files-5.0.3";
@@ -41,7 +41,7 @@ const PACKAGES: &[(&str, &[&str], bool)] = &[
 ];
 
 /// Whether all of the corpus is wanted, where tests take a sample otherwise.
-pub(crate) fn is_full() -> bool {
+pub fn is_full() -> bool {
     std::env::var_os("QWERQ_CORPUS").is_some_and(|value| value == "full")
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn is_full() -> bool {
 ///
 /// # Panics
 /// In CI, when they are not there.
-pub(crate) fn packages() -> Option<Vec<Package>> {
+pub fn packages() -> Option<Vec<Package>> {
     let corpus = folder();
     for (name, ..) in PACKAGES {
         installed(corpus.join(name))?;
@@ -63,14 +63,14 @@ pub(crate) fn packages() -> Option<Vec<Package>> {
 }
 
 /// Where the packages are.
-pub(crate) fn folder() -> PathBuf {
+pub fn folder() -> PathBuf {
     in_target("corpus")
 }
 
 impl Package {
     /// The package's files, folder after folder, so that the first few hundred come from as many folders; the order within
     /// is a shuffle that `seed` decides.
-    pub(crate) fn files(&self, seed: u64) -> Vec<PathBuf> {
+    pub fn files(&self, seed: u64) -> Vec<PathBuf> {
         let mut folders: Vec<Vec<PathBuf>> = Vec::new();
         for root in &self.roots {
             // A root in a root has been listed with it.
@@ -109,7 +109,7 @@ fn collect(folder: &Path, folders: &mut Vec<Vec<PathBuf>>) {
 }
 
 /// A file as a list of files names it: its path below the corpus.
-pub(crate) fn label(path: &Path) -> String {
+pub fn label(path: &Path) -> String {
     path.strip_prefix(folder()).expect("the file is in the corpus").to_string_lossy().into_owned()
 }
 
@@ -119,7 +119,7 @@ fn shuffled(path: &Path, seed: u64) -> u64 {
 }
 
 /// FNV-1a, then a mix, since the last letters of names differ too little.
-pub(crate) fn hash(text: &str, seed: u64) -> u64 {
+pub fn hash(text: &str, seed: u64) -> u64 {
     let fnv = text.bytes().fold(0xcbf2_9ce4_8422_2325 ^ seed, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     (fnv ^ fnv >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 1
 }

@@ -75,14 +75,14 @@ fn is_root() -> bool {
 }
 
 /// A small disk in memory; unmounted when dropped.
-pub(crate) struct SmallDisk {
+pub struct SmallDisk {
     mount: Mount,
     _directory: tempfile::TempDir,
 }
 
 impl SmallDisk {
     /// `None`: skipped, since this user can mount nothing.
-    pub(crate) fn mount() -> Option<SmallDisk> {
+    pub fn mount() -> Option<SmallDisk> {
         if !tool::are_installed(MOUNTING) {
             return None;
         }
@@ -95,12 +95,12 @@ impl SmallDisk {
     }
 
     /// A broker whose data directory is on the disk.
-    pub(crate) fn broker(&self) -> Broker {
+    pub fn broker(&self) -> Broker {
         Broker::start_by(self.mount.runner(), self.data())
     }
 
     /// A program that sees the disk.
-    pub(crate) fn command(&self, program: &str) -> Command {
+    pub fn command(&self, program: &str) -> Command {
         let runner = self.mount.runner();
         let mut command = Command::new(&runner[0]);
         command.args(&runner[1..]).arg(program);
@@ -108,17 +108,17 @@ impl SmallDisk {
     }
 
     /// A data directory on it, for those who see it.
-    pub(crate) fn data(&self) -> PathBuf {
+    pub fn data(&self) -> PathBuf {
         self.mount.at.join("data")
     }
 
     /// The same directory for the test itself.
-    pub(crate) fn data_outside(&self) -> PathBuf {
+    pub fn data_outside(&self) -> PathBuf {
         self.mount.path_outside().join("data")
     }
 
     /// Leaves so many bytes free.
-    pub(crate) fn fill_but(&self, left: u64) {
+    pub fn fill_but(&self, left: u64) {
         let disk = rustix::fs::statvfs(self.mount.path_outside()).expect("the disk is there");
         let taken = (disk.f_bavail * disk.f_frsize).checked_sub(left).expect("more is free");
         let ballast = File::create(self.mount.path_outside().join("ballast")).expect("the disk takes a file");
@@ -126,13 +126,13 @@ impl SmallDisk {
     }
 
     /// Takes back what [`SmallDisk::fill_but`] took.
-    pub(crate) fn empty(&self) {
+    pub fn empty(&self) {
         fs::remove_file(self.mount.path_outside().join("ballast")).expect("the disk was filled");
     }
 }
 
 /// An ext4 file system in a file. Its power can be cut.
-pub(crate) struct CutDisk {
+pub struct CutDisk {
     image: PathBuf,
     mount: Mount,
 }
@@ -140,7 +140,7 @@ pub(crate) struct CutDisk {
 impl CutDisk {
     /// Makes one in a folder. `None`: skipped, since only root can mount it, and only where there are loop devices. Containers seldom have them, those of
     /// CI included.
-    pub(crate) fn make(folder: &Path) -> Option<CutDisk> {
+    pub fn make(folder: &Path) -> Option<CutDisk> {
         if !tool::are_installed(MOUNTING) || !tool::are_installed(&["mkfs.ext4"]) {
             return None;
         }
@@ -161,13 +161,13 @@ impl CutDisk {
     }
 
     /// A broker whose data directory is on the disk, run by a command.
-    pub(crate) fn broker(&self, runner: Vec<String>) -> Broker {
+    pub fn broker(&self, runner: Vec<String>) -> Broker {
         Broker::start_by(self.mount.runner().into_iter().chain(runner).collect(), self.mount.at.join("data"))
     }
 
     /// The file system does nothing more, and forgets what was not synced.
     #[expect(unsafe_code, reason = "rustix has no function for this call")]
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         /// `EXT4_IOC_SHUTDOWN`, and its flag by which not even the file system's own journal is flushed.
         const SHUTDOWN: rustix::ioctl::Opcode = opcode::read::<u32>(b'X', 125);
         const WITHOUT_FLUSH: u32 = 2;
@@ -178,7 +178,7 @@ impl CutDisk {
     }
 
     /// The power is back. Nobody may use the disk any more.
-    pub(crate) fn mount_again(&mut self) {
+    pub fn mount_again(&mut self) {
         let runner = self.mount.runner();
         let unmounted = Command::new(&runner[0]).args(&runner[1..]).arg("umount").arg(&self.mount.at).finish();
         assert!(unmounted.status.success(), "{unmounted:?}");

@@ -6,59 +6,59 @@ use qwerq_proto::{Opcode, wire};
 
 use super::raw::Raw;
 
-pub(crate) const CONTRACT: &str = "syntax = \"proto3\"; message Order { int64 order_id = 1; string customer = 2; bytes padding = 3; } \
+pub const CONTRACT: &str = "syntax = \"proto3\"; message Order { int64 order_id = 1; string customer = 2; bytes padding = 3; } \
                                    message Billed { string invoice = 1; }";
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Order {
+pub struct Order {
     #[prost(int64, tag = "1")]
-    pub(crate) order_id: i64,
+    pub order_id: i64,
     #[prost(string, tag = "2")]
-    pub(crate) customer: String,
+    pub customer: String,
     #[prost(bytes = "vec", tag = "3")]
-    pub(crate) padding: Vec<u8>,
+    pub padding: Vec<u8>,
 }
 
-pub(crate) fn item(order: &Order) -> wire::PublishItem {
+pub fn item(order: &Order) -> wire::PublishItem {
     wire::PublishItem { payload: order.encode_to_vec().into(), ..wire::PublishItem::default() }
 }
 
-pub(crate) fn order(order_id: i64) -> wire::PublishItem {
+pub fn order(order_id: i64) -> wire::PublishItem {
     item(&Order { order_id, ..Order::default() })
 }
 
 /// A `Billed`.
-pub(crate) fn billed(invoice: &str) -> Bytes {
+pub fn billed(invoice: &str) -> Bytes {
     let mut bytes = Vec::new();
     prost::encoding::string::encode(1, &invoice.to_owned(), &mut bytes);
     bytes.into()
 }
 
 /// The registration of `Order` with the result type `Billed`, both from `text`.
-pub(crate) fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
+pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
     wire::SchemaRegister { message_type: "Order".to_owned(), result_type: "Billed".to_owned(), ..super::regions::registration(queue, text) }
 }
 
 #[track_caller]
-pub(crate) fn register(raw: &mut Raw, queue: &str) -> wire::SchemaResponse {
+pub fn register(raw: &mut Raw, queue: &str) -> wire::SchemaResponse {
     ask(raw, Opcode::SchemaRegister, &registration(queue, CONTRACT)).expect("it is registered")
 }
 
 /// Publishes an item that the queue must accept, and returns its id.
 #[track_caller]
-pub(crate) fn publish(raw: &mut Raw, queue: &str, item: wire::PublishItem) -> Bytes {
+pub fn publish(raw: &mut Raw, queue: &str, item: wire::PublishItem) -> Bytes {
     let result = raw.publish(&wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() }).remove(0);
     assert_eq!(result.error, None);
     result.id
 }
 
-pub(crate) fn with_result(result: Bytes) -> wire::Settle {
+pub fn with_result(result: Bytes) -> wire::Settle {
     wire::Settle { result: Some(result), ..wire::Settle::default() }
 }
 
 /// A request with a request id: its reply or its error.
 #[track_caller]
-pub(crate) fn ask<M: Message + Default>(raw: &mut Raw, opcode: Opcode, request: &impl Message) -> Result<M, wire::Error> {
+pub fn ask<M: Message + Default>(raw: &mut Raw, opcode: Opcode, request: &impl Message) -> Result<M, wire::Error> {
     raw.send(opcode, Some(1), request);
     let frame = raw.next().expect("the connection is open");
     assert_eq!(frame.request_id, Some(1));
@@ -69,24 +69,24 @@ pub(crate) fn ask<M: Message + Default>(raw: &mut Raw, opcode: Opcode, request: 
 }
 
 #[track_caller]
-pub(crate) fn find(raw: &mut Raw, queue: &str, value: &str) -> wire::Found {
+pub fn find(raw: &mut Raw, queue: &str, value: &str) -> wire::Found {
     ask(raw, Opcode::Find, &wire::Find { queue: queue.to_owned(), value: value.to_owned(), max: 0 }).expect("the queue is searched")
 }
 
-pub(crate) fn asking(queue: &str, id: &Bytes) -> wire::MessageStatus {
+pub fn asking(queue: &str, id: &Bytes) -> wire::MessageStatus {
     wire::MessageStatus { queue: queue.to_owned(), id: id.clone(), ..wire::MessageStatus::default() }
 }
 
-pub(crate) fn waiting(queue: &str, id: &Bytes) -> wire::MessageStatus {
+pub fn waiting(queue: &str, id: &Bytes) -> wire::MessageStatus {
     wire::MessageStatus { waits: true, ..asking(queue, id) }
 }
 
 #[track_caller]
-pub(crate) fn status_with(raw: &mut Raw, request: wire::MessageStatus) -> Result<wire::MessageStatusResponse, wire::Error> {
+pub fn status_with(raw: &mut Raw, request: wire::MessageStatus) -> Result<wire::MessageStatusResponse, wire::Error> {
     ask(raw, Opcode::MessageStatus, &request)
 }
 
 #[track_caller]
-pub(crate) fn status(raw: &mut Raw, queue: &str, id: &Bytes) -> wire::MessageStatusResponse {
+pub fn status(raw: &mut Raw, queue: &str, id: &Bytes) -> wire::MessageStatusResponse {
     status_with(raw, asking(queue, id)).expect("it has a status")
 }

@@ -3,14 +3,15 @@
 use std::net::SocketAddr;
 
 use qwerq_proto::{Opcode, wire};
+use sha2::{Digest, Sha256};
 
 use super::raw::Raw;
 
 /// The secrets of the tokens `ops`, an admin's, and `mailer`.
-pub(crate) const OPS: &str = "the secret of ops";
-pub(crate) const MAILER: &str = "the secret of the mailer";
+pub const OPS: &str = "the secret of ops";
+pub const MAILER: &str = "the secret of the mailer";
 
-pub(crate) fn connected(address: SocketAddr, secret: &str) -> Raw {
+pub fn connected(address: SocketAddr, secret: &str) -> Raw {
     let mut raw = Raw::connect(address);
     raw.send(Opcode::Hello, None, &wire::Hello { min_protocol: 1, max_protocol: 1, token: secret.to_owned(), ..wire::Hello::default() });
     let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
@@ -19,27 +20,27 @@ pub(crate) fn connected(address: SocketAddr, secret: &str) -> Raw {
 
 fn token(name: &str, secret: &str, right: &str, queues: &str) -> wire::TokenCreate {
     let rights = vec![wire::TokenRight { right: right.to_owned(), queues: queues.to_owned() }];
-    wire::TokenCreate { name: name.to_owned(), rights, secret_hash: qwerq_broker::token::hash_of(secret).to_vec().into(), valid_ms: 0 }
+    wire::TokenCreate { name: name.to_owned(), rights, secret_hash: Sha256::digest(secret).to_vec().into(), valid_ms: 0 }
 }
 
-pub(crate) fn declared() -> wire::QueueOptions {
+pub fn declared() -> wire::QueueOptions {
     wire::QueueOptions { groups: Some("declared".to_owned()), ..wire::QueueOptions::default() }
 }
 
 /// Creates the tokens `ops` and `mailer` on a broker that has none.
-pub(crate) fn limit_a_token(address: SocketAddr) {
+pub fn limit_a_token(address: SocketAddr) {
     let _: wire::Done = Raw::hello(address).ask(Opcode::TokenCreate, &token("ops", OPS, "admin", ""), Opcode::Done);
     let _: wire::Done = connected(address, OPS).ask(Opcode::TokenCreate, &token("mailer", MAILER, "consume", "mails:mailer"), Opcode::Done);
 }
 
 /// Uses both features.
-pub(crate) fn furnish(address: SocketAddr) {
+pub fn furnish(address: SocketAddr) {
     Raw::hello(address).create("orders", declared());
     limit_a_token(address);
 }
 
 /// Checks that both features hold as [`furnish`] has set them.
-pub(crate) fn check(address: SocketAddr) {
+pub fn check(address: SocketAddr) {
     for (secret, queue, error) in [(OPS, "orders", "group-not-declared"), (MAILER, "mails", "forbidden")] {
         let mut raw = connected(address, secret);
         raw.send(Opcode::Fetch, None, &wire::Fetch { queue: queue.to_owned(), group: "billing".to_owned(), ..wire::Fetch::default() });

@@ -12,16 +12,16 @@ use super::raw::Raw;
 const QUEUE: &str = "mails";
 
 /// A lane whose only message is neither delayed nor retried.
-pub(crate) const STORED_ONLY: &str = "newsletter";
+pub const STORED_ONLY: &str = "newsletter";
 
 /// A message of a lane.
-pub(crate) fn item(lane: &str, priority: u32) -> wire::PublishItem {
+pub fn item(lane: &str, priority: u32) -> wire::PublishItem {
     wire::PublishItem { payload: "a mail".into(), lane: lane.to_owned(), priority: Some(priority), ..wire::PublishItem::default() }
 }
 
 /// Publishes messages that the broker must take.
 #[track_caller]
-pub(crate) fn publish(raw: &mut Raw, queue: &str, items: Vec<wire::PublishItem>) {
+pub fn publish(raw: &mut Raw, queue: &str, items: Vec<wire::PublishItem>) {
     let results = raw.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() });
     assert!(results.iter().all(|result| result.error.is_none()), "{results:?}");
 }
@@ -32,7 +32,7 @@ fn fetch(raw: &mut Raw) -> Vec<wire::Delivered> {
 }
 
 /// Makes the backlog. Of its messages two wait for a retry, three are stored, and two are delayed.
-pub(crate) fn furnish(broker: SocketAddr) {
+pub fn furnish(broker: SocketAddr) {
     let mut raw = Raw::hello(broker);
     raw.create(QUEUE, wire::QueueOptions { lane_max_in_flight: Some(1), visibility_timeout_ms: Some(600_000), ..Default::default() });
     publish(&mut raw, QUEUE, vec![item("retried", 1), item("acme", 6)]);
@@ -51,7 +51,7 @@ pub(crate) fn furnish(broker: SocketAddr) {
 
 /// Checks that a broker has the backlog: a fetch gets one message of each lane, the highest priority first.
 #[track_caller]
-pub(crate) fn check(broker: SocketAddr) {
+pub fn check(broker: SocketAddr) {
     let mut raw = Raw::hello(broker);
     until("the delayed messages are due", || raw.info(QUEUE).depth == 7 && raw.info(QUEUE).delayed == 0);
     let fetched = fetch(&mut raw);

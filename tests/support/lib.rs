@@ -1,44 +1,53 @@
-//! What the tests of the root package share: the real binary as a child process, a bare connection that speaks frames, and
-//! payloads that know where they are broken.
+//! Helpers shared by the workspace's tests: running the real binary as a broker or a cluster, raw protocol connections, waiting without
+//! sleeps, and finding the toolchains of other languages.
 
-#![allow(dead_code, reason = "each test binary uses a part of it")]
+#![expect(missing_docs, reason = "helpers are public only so that test crates can call them")]
 
-pub(crate) mod broker;
-pub(crate) mod browser;
-pub(crate) mod cargo;
-pub(crate) mod certificates;
-pub(crate) mod child;
-pub(crate) mod cli;
-pub(crate) mod collector;
-pub(crate) mod compaction;
-pub(crate) mod conversation;
-pub(crate) mod corpus;
-pub(crate) mod disk;
-pub(crate) mod examples;
-pub(crate) mod find;
-pub(crate) mod go;
-pub(crate) mod groups;
-pub(crate) mod http;
-pub(crate) mod lanes;
-pub(crate) mod link;
-pub(crate) mod memory;
-pub(crate) mod node;
-pub(crate) mod nodes;
-pub(crate) mod page;
-pub(crate) mod patience;
-pub(crate) mod payloads;
-pub(crate) mod postgres;
-pub(crate) mod program;
-pub(crate) mod project;
-pub(crate) mod protection;
-pub(crate) mod python;
-pub(crate) mod raw;
-pub(crate) mod records;
-pub(crate) mod regions;
-pub(crate) mod relay;
-pub(crate) mod report;
-pub(crate) mod repository;
-pub(crate) mod session;
-pub(crate) mod signal;
-pub(crate) mod terminal;
-pub(crate) mod tool;
+pub mod broker;
+pub mod browser;
+pub mod cargo;
+pub mod certificates;
+pub mod child;
+pub mod cli;
+pub mod collector;
+pub mod compaction;
+pub mod conversation;
+pub mod corpus;
+pub mod disk;
+pub mod examples;
+pub mod find;
+pub mod go;
+pub mod groups;
+pub mod http;
+pub mod lanes;
+pub mod link;
+pub mod memory;
+pub mod node;
+pub mod nodes;
+pub mod page;
+pub mod patience;
+pub mod payloads;
+pub mod postgres;
+pub mod program;
+pub mod project;
+pub mod protection;
+pub mod python;
+pub mod raw;
+pub mod records;
+pub mod regions;
+pub mod relay;
+pub mod report;
+pub mod repository;
+pub mod rng;
+pub mod session;
+pub mod signal;
+pub mod sqs;
+pub mod terminal;
+pub mod tool;
+
+use std::path::Path;
+
+/// The root directory of the repository.
+pub fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in tests/support")
+}

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 /// The way to a broker. Dropping it leaves its threads to the end of the test.
 #[derive(Clone)]
-pub(crate) struct Link {
+pub struct Link {
     /// Where the sender connects to.
-    pub(crate) address: SocketAddr,
+    pub address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
@@ -26,7 +26,7 @@ struct State {
 }
 
 impl Link {
-    pub(crate) fn new() -> Link {
+    pub fn new() -> Link {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("a port");
         let state = Arc::new(Mutex::new(State::default()));
@@ -42,17 +42,17 @@ impl Link {
     }
 
     /// Where it leads to.
-    pub(crate) fn lead_to(&self, target: SocketAddr) {
+    pub fn lead_to(&self, target: SocketAddr) {
         self.state.lock().expect("no panic").target = Some(target);
     }
 
     /// From now on nothing passes.
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         self.state.lock().expect("no panic").cut = true;
     }
 
     /// From now on new connections pass; the old ones are gone.
-    pub(crate) fn mend(&self) {
+    pub fn mend(&self) {
         let mut state = self.state.lock().expect("no panic");
         state.cut = false;
         for stream in state.streams.drain(..) {
@@ -62,7 +62,7 @@ impl Link {
     }
 
     /// From now on so many bytes pass in a second on each connection.
-    pub(crate) fn slow_down(&self, speed: u32) {
+    pub fn slow_down(&self, speed: u32) {
         self.state.lock().expect("no panic").speed = Some(speed);
     }
 

@@ -8,18 +8,18 @@ use super::patience::until;
 use super::report::skipped;
 
 /// Memory of a broker that is not a file's, in bytes.
-pub(crate) fn own_bytes(broker: &Broker) -> u64 {
+pub fn own_bytes(broker: &Broker) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux says it");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
 
 /// A control group within that of this process, whose processes have so much memory together. It goes when this is dropped.
-pub(crate) struct SmallMemory(PathBuf);
+pub struct SmallMemory(PathBuf);
 
 impl SmallMemory {
     /// `None`: skipped, since this user can make no such group.
-    pub(crate) fn of(bytes: u64) -> Option<SmallMemory> {
+    pub fn of(bytes: u64) -> Option<SmallMemory> {
         let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         let own = |line: &str| -> Option<(PathBuf, &'static str)> {
             let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
@@ -43,7 +43,7 @@ impl SmallMemory {
     }
 
     /// A broker in the group.
-    pub(crate) fn broker(&self, data: PathBuf) -> Broker {
+    pub fn broker(&self, data: PathBuf) -> Broker {
         let enter = format!("echo $$ > {}/cgroup.procs && exec \"$@\"", self.0.display());
         Broker::start_by(["sh", "-c", &enter, "sh"].map(str::to_owned).to_vec(), data)
     }

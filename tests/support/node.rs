@@ -12,8 +12,8 @@ use super::report::skipped;
 ///
 /// # Panics
 /// In CI, where it has not.
-pub(crate) fn node_modules() -> Option<PathBuf> {
-    let runtime = Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/typescript/runtime");
+pub fn node_modules() -> Option<PathBuf> {
+    let runtime = crate::root().join("sdk-templates/typescript/runtime");
     let modules = runtime.join("node_modules");
     if modules.join("typescript").is_dir() {
         return Some(modules);
@@ -23,7 +23,7 @@ pub(crate) fn node_modules() -> Option<PathBuf> {
 }
 
 /// A folder in which TypeScript compiles and finds its packages.
-pub(crate) fn project(modules: &Path) -> tempfile::TempDir {
+pub fn project(modules: &Path) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
     std::os::unix::fs::symlink(modules, folder.path().join("node_modules")).expect("a link");
     fs::write(folder.path().join("package.json"), r#"{ "type": "module" }"#).expect("writable");
@@ -34,12 +34,12 @@ pub(crate) fn project(modules: &Path) -> tempfile::TempDir {
 ///
 /// # Panics
 /// When it does not compile.
-pub(crate) fn compile(modules: &Path, folder: &Path) {
+pub fn compile(modules: &Path, folder: &Path) {
     try_compile(modules, folder).unwrap_or_else(|said| panic!("{said}"));
 }
 
 /// The same, with what tsc says when it refuses.
-pub(crate) fn try_compile(modules: &Path, folder: &Path) -> Result<(), String> {
+pub fn try_compile(modules: &Path, folder: &Path) -> Result<(), String> {
     let config = r#"{ "compilerOptions": { "target": "es2022", "module": "nodenext", "lib": ["es2022", "esnext.disposable"], "types": ["node"],
         "rootDir": "src", "outDir": "build", "strict": true, "exactOptionalPropertyTypes": true, "noUncheckedIndexedAccess": true,
         "noPropertyAccessFromIndexSignature": true, "verbatimModuleSyntax": true, "typeRoots": [TYPES] }, "include": ["src"] }"#;

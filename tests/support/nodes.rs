@@ -32,7 +32,7 @@ struct Running {
 }
 
 /// A cluster.
-pub(crate) struct Nodes {
+pub struct Nodes {
     directory: tempfile::TempDir,
     running: BTreeMap<u64, Running>,
     links: BTreeMap<(u64, u64), Link>,
@@ -54,11 +54,11 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     /// So many nodes, with links between all of them, none of which runs yet. The first `members` are the cluster that node 1 is to begin.
-    pub(crate) fn new(count: u64, members: u64) -> Nodes {
+    pub fn new(count: u64, members: u64) -> Nodes {
         let ids: Vec<u64> = (1..=count).collect();
         let pairs = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to))).filter(|(from, to)| from != to);
         let links = pairs.map(|pair| (pair, Link::new())).collect();
-        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+        let directory = tempfile::tempdir_in(super::report::in_target("tmp")).expect("a directory");
         Nodes {
             directory,
             running: BTreeMap::new(),
@@ -75,7 +75,7 @@ impl Nodes {
     }
 
     /// The same, of nodes that speak TLS only, on all ports, and let nobody in without a token. Commands are the admin's.
-    pub(crate) fn protected(count: u64, members: u64) -> Nodes {
+    pub fn protected(count: u64, members: u64) -> Nodes {
         let mut nodes = Nodes::new(count, members);
         let protection = Protection::new();
         nodes.set(&protection.flags_of_member());
@@ -84,76 +84,76 @@ impl Nodes {
     }
 
     /// What the nodes demand.
-    pub(crate) fn protection(&self) -> &Protection {
+    pub fn protection(&self) -> &Protection {
         self.protection.as_ref().expect("they are protected")
     }
 
     /// Starts nodes with these flags from now on.
-    pub(crate) fn set(&mut self, flags: &[String]) {
+    pub fn set(&mut self, flags: &[String]) {
         self.flags = flags.to_vec();
     }
 
     /// Has a node say from its next start on that others reach it there.
-    pub(crate) fn advertise(&mut self, id: u64, address: SocketAddr) {
+    pub fn advertise(&mut self, id: u64, address: SocketAddr) {
         self.advertised.insert(id, address);
     }
 
     /// So many nodes that have formed a cluster.
-    pub(crate) fn formed(count: u64) -> Nodes {
+    pub fn formed(count: u64) -> Nodes {
         let mut nodes = Nodes::new(count, count);
         nodes.form();
         nodes
     }
 
     /// Starts the members, and waits until they have formed a cluster.
-    pub(crate) fn form(&mut self) {
+    pub fn form(&mut self) {
         self.start_members();
         self.until_members_are(&self.members);
     }
 
     /// Starts the members. They may not have formed their cluster yet.
-    pub(crate) fn start_members(&mut self) {
+    pub fn start_members(&mut self) {
         let members = self.members.clone();
         members[1..].iter().for_each(|id| self.start(*id));
         self.start_with(members[0], &["--cluster-bootstrap"]);
     }
 
     /// Has a node run this binary from its next start on.
-    pub(crate) fn use_binary(&mut self, id: u64, binary: &str) {
+    pub fn use_binary(&mut self, id: u64, binary: &str) {
         self.binaries.insert(id, binary.to_owned());
     }
 
     /// How many there are, running or not.
-    pub(crate) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.ids.len() as u64
     }
 
-    pub(crate) fn data(&self, id: u64) -> PathBuf {
+    pub fn data(&self, id: u64) -> PathBuf {
         self.disks.get(&id).map_or_else(|| self.directory.path().join(format!("node-{id}")), SmallDisk::data)
     }
 
     /// Gives a node that has not started yet a disk of its own.
-    pub(crate) fn place(&mut self, id: u64, disk: SmallDisk) {
+    pub fn place(&mut self, id: u64, disk: SmallDisk) {
         self.disks.insert(id, disk);
     }
 
     /// Has a node that has not started yet load a library before all others.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    pub(crate) fn preload(&mut self, id: u64, library: PathBuf) {
+    pub fn preload(&mut self, id: u64, library: PathBuf) {
         self.preloaded.insert(id, library);
     }
 
     /// The disk that a node was given.
-    pub(crate) fn disk(&self, id: u64) -> &SmallDisk {
+    pub fn disk(&self, id: u64) -> &SmallDisk {
         &self.disks[&id]
     }
 
-    pub(crate) fn start(&mut self, id: u64) {
+    pub fn start(&mut self, id: u64) {
         self.start_with(id, &[]);
     }
 
     /// Starts a node with further flags, and waits until it is ready.
-    pub(crate) fn start_with(&mut self, id: u64, flags: &[&str]) {
+    pub fn start_with(&mut self, id: u64, flags: &[&str]) {
         let others = if flags.contains(&"--cluster-bootstrap") { &self.members } else { &self.ids };
         let peers: Vec<String> =
             others.iter().filter(|to| **to != id).map(|to| format!("{to}={}", self.links[&(id, *to)].address)).collect();
@@ -165,25 +165,25 @@ impl Nodes {
     }
 
     /// Starts a node that is to begin a cluster and knows of no other nodes.
-    pub(crate) fn begin_alone(&mut self, id: u64) {
+    pub fn begin_alone(&mut self, id: u64) {
         let command = self.command(id, &["--cluster-bootstrap"]);
         self.wait_for(id, command);
     }
 
     /// Starts a node that knows of no others, and waits for a cluster to take it up.
-    pub(crate) fn start_alone(&mut self, id: u64) {
+    pub fn start_alone(&mut self, id: u64) {
         let command = self.command(id, &[]);
         self.wait_for(id, command);
     }
 
     /// Starts a node that is to begin a cluster and refuses to start.
-    pub(crate) fn begin_alone_in_vain(&self, id: u64) {
+    pub fn begin_alone_in_vain(&self, id: u64) {
         let status = self.command(id, &["--cluster-bootstrap"]).stdout(Stdio::null()).spawn().expect("the binary starts").finish().status;
         assert!(!status.success(), "{}", self.log(id));
     }
 
     /// Starts a node that does not run, which must end at once and say this.
-    pub(crate) fn refuses_to_start(&self, id: u64, said: &str) {
+    pub fn refuses_to_start(&self, id: u64, said: &str) {
         let status = self.command(id, &[]).stdout(Stdio::null()).spawn().expect("the binary starts").finish().status;
         assert!(!status.success() && self.log(id).contains(said), "not {said:?}: {}", self.log(id));
     }
@@ -217,63 +217,63 @@ impl Nodes {
     }
 
     /// What a node has logged.
-    pub(crate) fn log(&self, id: u64) -> String {
+    pub fn log(&self, id: u64) -> String {
         std::fs::read_to_string(self.directory.path().join(format!("node-{id}.log"))).unwrap_or_default()
     }
 
-    pub(crate) fn client(&self, id: u64) -> SocketAddr {
+    pub fn client(&self, id: u64) -> SocketAddr {
         self.running[&id].client
     }
 
-    pub(crate) fn http(&self, id: u64) -> SocketAddr {
+    pub fn http(&self, id: u64) -> SocketAddr {
         self.running[&id].http
     }
 
-    pub(crate) fn get(&self, id: u64, path: &str) -> Answer {
+    pub fn get(&self, id: u64, path: &str) -> Answer {
         ask(self.http(id), "GET", path, &[], b"")
     }
 
     /// A node's SQS port, if that is on.
-    pub(crate) fn sqs(&self, id: u64) -> Option<SocketAddr> {
+    pub fn sqs(&self, id: u64) -> Option<SocketAddr> {
         self.running[&id].sqs
     }
 
     /// Where the links to a node lead.
-    pub(crate) fn raft(&self, id: u64) -> SocketAddr {
+    pub fn raft(&self, id: u64) -> SocketAddr {
         self.running[&id].raft
     }
 
     /// Where the clients of running nodes connect.
-    pub(crate) fn clients(&self) -> Vec<SocketAddr> {
+    pub fn clients(&self) -> Vec<SocketAddr> {
         self.running.values().map(|running| running.client).collect()
     }
 
     /// The same, as `--broker` takes it.
-    pub(crate) fn seeds(&self) -> String {
+    pub fn seeds(&self) -> String {
         self.clients().iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",")
     }
 
     /// SIGKILL.
-    pub(crate) fn kill(&mut self, id: u64) {
+    pub fn kill(&mut self, id: u64) {
         let mut running = self.running.remove(&id).expect("it runs");
         running.child.kill().expect("it runs");
         running.child.wait().expect("it was ours");
     }
 
     /// Waits until a node ends by itself, which is a bad end.
-    pub(crate) fn until_ended(&mut self, id: u64) {
+    pub fn until_ended(&mut self, id: u64) {
         let status = self.running.remove(&id).expect("it runs").child.finish().status;
         assert!(!status.success(), "{}", self.log(id));
     }
 
     /// Replaces the disk of a node that does not run by an empty one.
-    pub(crate) fn lose_disk(&self, id: u64) {
+    pub fn lose_disk(&self, id: u64) {
         assert!(!self.running.contains_key(&id), "node {id} runs");
         std::fs::remove_dir_all(self.data(id)).expect("it had data");
     }
 
     /// SIGTERM, and waits for the end, which must be a good one.
-    pub(crate) fn stop(&mut self, id: u64) {
+    pub fn stop(&mut self, id: u64) {
         self.signal(id, Signal::TERM);
         let mut running = self.running.remove(&id).expect("it runs");
         let status = running.child.finish().status;
@@ -284,30 +284,30 @@ impl Nodes {
         signal::signal(&self.running[&id].child, signal);
     }
 
-    pub(crate) fn pause(&self, id: u64) {
+    pub fn pause(&self, id: u64) {
         self.signal(id, Signal::STOP);
     }
 
-    pub(crate) fn resume(&self, id: u64) {
+    pub fn resume(&self, id: u64) {
         self.signal(id, Signal::CONT);
     }
 
     /// The way from a node to another.
-    pub(crate) fn link(&self, from: u64, to: u64) -> &Link {
+    pub fn link(&self, from: u64, to: u64) -> &Link {
         &self.links[&(from, to)]
     }
 
     /// Cuts a node off from all others, both ways.
-    pub(crate) fn isolate(&self, id: u64) {
+    pub fn isolate(&self, id: u64) {
         self.links.iter().filter(|((from, to), _)| *from == id || *to == id).for_each(|(_, link)| link.cut());
     }
 
-    pub(crate) fn mend_all(&self) {
+    pub fn mend_all(&self) {
         self.links.values().for_each(Link::mend);
     }
 
     /// The cluster as a node sees it; `None` while it does not answer.
-    pub(crate) fn status(&self, id: u64) -> Option<wire::ClusterStatusResponse> {
+    pub fn status(&self, id: u64) -> Option<wire::ClusterStatusResponse> {
         let address = self.running.get(&id)?.client;
         let session = match &self.protection {
             Some(protection) => Session::open_by_tls(address, &["any-node"], &protection.certificates, ADMIN),
@@ -318,18 +318,18 @@ impl Nodes {
     }
 
     /// The same as the leader sees it.
-    pub(crate) fn status_anywhere(&self) -> Option<wire::ClusterStatusResponse> {
+    pub fn status_anywhere(&self) -> Option<wire::ClusterStatusResponse> {
         self.running.keys().filter_map(|id| self.status(*id)).find(|status| status.leader == Some(status.node_id))
     }
 
     /// Waits until something is so.
     #[track_caller]
-    pub(crate) fn until(&self, what: &str, is_so: impl Fn(&Nodes) -> bool) {
+    pub fn until(&self, what: &str, is_so: impl Fn(&Nodes) -> bool) {
         patience::until(what, || is_so(self));
     }
 
     /// Waits until each of these nodes knows that they are the voters, and has all that there is.
-    pub(crate) fn until_members_are(&self, ids: &[u64]) {
+    pub fn until_members_are(&self, ids: &[u64]) {
         self.until("these are the voters", |nodes| {
             let Some(status) = nodes.status_anywhere() else { return false };
             status.members.iter().all(|member| member.lag.is_some_and(|lag| lag <= CLOSE)) && ids.iter().all(|id| nodes.voters(*id) == ids)
@@ -337,13 +337,13 @@ impl Nodes {
     }
 
     /// Who votes, as a node sees it.
-    pub(crate) fn voters(&self, id: u64) -> Vec<u64> {
+    pub fn voters(&self, id: u64) -> Vec<u64> {
         let members = self.status(id).map(|status| status.members).unwrap_or_default();
         members.iter().filter(|member| member.voter).map(|member| member.id).collect()
     }
 
     /// Waits for a leader among the nodes that run, but for these, and says which it is.
-    pub(crate) fn leader_but(&self, not: &[u64]) -> u64 {
+    pub fn leader_but(&self, not: &[u64]) -> u64 {
         let leader = std::cell::Cell::new(None);
         self.until("a node leads", |nodes| {
             let mut candidates = nodes.running.keys().filter(|id| !not.contains(id));
@@ -353,12 +353,12 @@ impl Nodes {
         leader.get().expect("just found")
     }
 
-    pub(crate) fn leader(&self) -> u64 {
+    pub fn leader(&self) -> u64 {
         self.leader_but(&[])
     }
 
     /// Has node 1 lead, and says so.
-    pub(crate) fn led_by_the_first(&self) -> u64 {
+    pub fn led_by_the_first(&self) -> u64 {
         let leader = self.leader();
         if leader != 1 {
             self.succeed(leader, &["cluster", "transfer", "1"]);
@@ -367,22 +367,22 @@ impl Nodes {
     }
 
     /// The other running nodes.
-    pub(crate) fn followers(&self, leader: u64) -> Vec<u64> {
+    pub fn followers(&self, leader: u64) -> Vec<u64> {
         self.running.keys().copied().filter(|id| *id != leader).collect()
     }
 
     /// A client command of the binary, addressed to a node.
-    pub(crate) fn run(&self, id: u64, args: &[&str]) -> Output {
+    pub fn run(&self, id: u64, args: &[&str]) -> Output {
         self.client_command(id, args).finish()
     }
 
     /// The same, addressed to all running nodes, which are not protected.
-    pub(crate) fn run_anywhere(&self, args: &[&str]) -> Output {
+    pub fn run_anywhere(&self, args: &[&str]) -> Output {
         Command::new(binary()).args(args).env("QWERQ_BROKER", self.seeds()).env_remove("QWERQ_AUTH_TOKEN").finish()
     }
 
     /// A client command that is addressed to a node, before it is run.
-    pub(crate) fn client_command(&self, id: u64, args: &[&str]) -> Command {
+    pub fn client_command(&self, id: u64, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
         command.args(args).env("QWERQ_BROKER", self.client(id).to_string()).env_remove("QWERQ_AUTH_TOKEN");
         if let Some(protection) = &self.protection {
@@ -392,7 +392,7 @@ impl Nodes {
     }
 
     /// The same, which must succeed.
-    pub(crate) fn succeed(&self, id: u64, args: &[&str]) -> String {
+    pub fn succeed(&self, id: u64, args: &[&str]) -> String {
         let output = self.run(id, args);
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{args:?}: {text}{}\n{}", String::from_utf8_lossy(&output.stderr), self.log(id));

@@ -11,19 +11,19 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use super::broker::Broker;
 use super::child::Finish;
 use super::patience::Patient;
-use super::tool;
+use super::{root, tool};
 
 /// A fenced block of a Markdown file.
-pub(crate) struct Block {
-    pub(crate) language: String,
-    pub(crate) text: String,
-    pub(crate) line: usize,
+pub struct Block {
+    pub language: String,
+    pub text: String,
+    pub line: usize,
     how: How,
 }
 
@@ -36,7 +36,7 @@ enum How {
 }
 
 /// A page and where its commands run.
-pub(crate) struct Page {
+pub struct Page {
     name: &'static str,
     markdown: String,
 }
@@ -50,12 +50,12 @@ struct Running {
 
 impl Page {
     /// The page of that path in the repository.
-    pub(crate) fn read(name: &'static str) -> Page {
+    pub fn read(name: &'static str) -> Page {
         let markdown = fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
         Page { name, markdown }
     }
 
-    pub(crate) fn blocks(&self) -> Vec<Block> {
+    pub fn blocks(&self) -> Vec<Block> {
         let mut blocks = Vec::new();
         let mut how = How::Plainly;
         let mut lines = self.markdown.lines().enumerate();
@@ -76,13 +76,13 @@ impl Page {
     }
 
     /// The blocks of a language, but those that are left out.
-    pub(crate) fn code(&self, language: &str) -> Vec<Block> {
+    pub fn code(&self, language: &str) -> Vec<Block> {
         self.blocks().into_iter().filter(|block| block.language == language && block.how != How::Not).collect()
     }
 
     /// Runs every `sh` block in `folder` and compares what it prints with the `text` block behind it, if there is one. `before` is
     /// called with the line of each block before it is run. How many blocks were compared.
-    pub(crate) fn run(&self, broker: &Broker, folder: &Path, mut before: impl FnMut(&Block)) -> usize {
+    pub fn run(&self, broker: &Broker, folder: &Path, mut before: impl FnMut(&Block)) -> usize {
         let blocks = self.blocks();
         let mut compared = 0;
         let mut running: Option<Running> = None;
@@ -181,12 +181,8 @@ fn shell(script: &str, broker: &Broker, folder: &Path) -> Command {
     command
 }
 
-fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-}
-
 /// Ids and times differ from run to run.
-pub(crate) fn without_ids_and_times(text: &str) -> String {
+pub fn without_ids_and_times(text: &str) -> String {
     let is_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | ':' | '.');
     let mut out = String::new();
     let mut rest = text;

@@ -43,14 +43,14 @@ fn is_building() -> bool {
 
 /// Fails the test: it waited in vain until `what`.
 #[track_caller]
-pub(crate) fn give_up(what: &str) -> ! {
+pub fn give_up(what: &str) -> ! {
     IN_VAIN.store(true, Ordering::Relaxed);
     panic!("waited in vain until {what}");
 }
 
 /// Waits until something is so; `what` says it.
 #[track_caller]
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let mut wait = Wait::default();
     while !is_so() {
         if !wait.goes_on(0) {
@@ -60,7 +60,7 @@ pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 /// The same for something that is awaited to be looked at.
-pub(crate) async fn until_awaited(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+pub async fn until_awaited(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let mut wait = Wait::default();
     while !is_so().await {
         let Some(pause) = wait.pause(0) else { give_up(what) };
@@ -70,7 +70,7 @@ pub(crate) async fn until_awaited(what: &str, mut is_so: impl AsyncFnMut() -> bo
 
 /// Waits until a count has come so far. Each step is progress.
 #[track_caller]
-pub(crate) fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u64) {
+pub fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u64) {
     let mut wait = Wait::default();
     loop {
         let counted = count();
@@ -84,7 +84,7 @@ pub(crate) fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u6
 }
 
 /// Waits for a future, such as all of a test. That something wakes it is progress.
-pub(crate) async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
+pub async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
     let (mut wanted, mut silence) = (pin!(wanted), pin!(tokio::time::sleep(patience())));
     poll_fn(|context| {
         // A poll that takes long, because it compiles a program, is no silence.
@@ -105,7 +105,7 @@ pub(crate) async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T
 
 /// The next value that another thread sends; `None` when there is no such thread any more.
 #[track_caller]
-pub(crate) fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
+pub fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
     loop {
         match values.recv_timeout(patience()) {
             Ok(value) => return Some(value),
@@ -117,7 +117,7 @@ pub(crate) fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
 }
 
 /// A connection to a broker. A write fails when the broker does not read for too long.
-pub(crate) fn connect(address: SocketAddr) -> TcpStream {
+pub fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the broker listens");
     stream.set_nodelay(true).and_then(|()| stream.set_write_timeout(Some(patience()))).expect("TCP");
     stream
@@ -125,14 +125,14 @@ pub(crate) fn connect(address: SocketAddr) -> TcpStream {
 
 /// How long a wait has gone on without progress.
 #[derive(Default)]
-pub(crate) struct Wait {
+pub struct Wait {
     idle: Duration,
     progress: u64,
 }
 
 impl Wait {
     /// Pauses before the next look; whether there is to be one. `progress` is a number that changes when there is some.
-    pub(crate) fn goes_on(&mut self, progress: u64) -> bool {
+    pub fn goes_on(&mut self, progress: u64) -> bool {
         self.pause(progress).map(std::thread::sleep).is_some()
     }
 
@@ -158,7 +158,7 @@ impl Wait {
     }
 
     /// Waits until there is something to read, be it the end; whether there is.
-    pub(crate) fn until_readable(&mut self, stream: &impl AsFd) -> bool {
+    pub fn until_readable(&mut self, stream: &impl AsFd) -> bool {
         const LOOK: Duration = Duration::from_millis(100);
         while !is_readable(stream, LOOK) {
             if !self.idles(LOOK) {
@@ -170,20 +170,20 @@ impl Wait {
 }
 
 /// Whether there is something to read within this time, be it the end. An interrupted look finds nothing.
-pub(crate) fn is_readable(stream: &impl AsFd, time: Duration) -> bool {
+pub fn is_readable(stream: &impl AsFd, time: Duration) -> bool {
     let timeout = Timespec::try_from(time).expect("a short time");
     poll(&mut [PollFd::new(stream, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0)
 }
 
 /// A stream on which silence ends the test.
-pub(crate) struct Patient<S> {
+pub struct Patient<S> {
     /// What the test waits for when it reads.
     what: &'static str,
     stream: S,
 }
 
 impl<S> Patient<S> {
-    pub(crate) fn new(what: &'static str, stream: S) -> Patient<S> {
+    pub fn new(what: &'static str, stream: S) -> Patient<S> {
         Patient { what, stream }
     }
 }

@@ -8,24 +8,24 @@ use prost_reflect::{Cardinality, ExtensionDescriptor, FieldDescriptor, Kind, Mes
 
 /// The payloads of one message type and seed.
 #[derive(Debug, Clone)]
-pub(crate) struct Payloads {
+pub struct Payloads {
     /// Keeps the contract, in strict mode too.
-    pub(crate) valid: Vec<u8>,
+    pub valid: Vec<u8>,
     /// A known field with a wrong wire type; a length past its container, nested where the type has nested fields; bad
     /// UTF-8 in a string. A type without the fields that this takes gets broken tags instead.
-    pub(crate) invalid: [Invalid; 3],
+    pub invalid: [Invalid; 3],
 }
 
 /// A payload that breaks its contract in one place.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Invalid {
-    pub(crate) bytes: Vec<u8>,
+pub struct Invalid {
+    pub bytes: Vec<u8>,
     /// The stable name of the violation's kind.
-    pub(crate) kind: &'static str,
-    pub(crate) path: String,
-    pub(crate) offset: usize,
+    pub kind: &'static str,
+    pub path: String,
+    pub offset: usize,
     /// Whether the broken piece stands inside a nested message, group or map entry.
-    pub(crate) nested: bool,
+    pub nested: bool,
 }
 
 /// Messages nest no deeper, but for required fields.
@@ -34,7 +34,7 @@ const DEPTH_MAX: usize = 5;
 const PIECES_MAX: usize = 150;
 
 /// Makes the payloads of a message type; the same seed makes the same ones.
-pub(crate) fn payloads(message: &MessageDescriptor, seed: u64) -> Payloads {
+pub fn payloads(message: &MessageDescriptor, seed: u64) -> Payloads {
     let mut maker = Maker { random: Random(seed), pieces_left: PIECES_MAX };
     let root = maker.container(message, DEPTH_MAX);
     let valid = root.encode().0;

@@ -13,7 +13,9 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
 
+use super::broker::binary;
 use super::child::Finish;
+use super::cli::stdout;
 use super::patience::until;
 use super::report::skipped;
 use super::signal::signal;
@@ -22,10 +24,10 @@ use super::signal::signal;
 const NOBODY: u32 = 65534;
 
 /// The password of the user `shop`, who owns the database `shop` and may do everything.
-pub(crate) const PASSWORD: &str = "pw-Zq81x7";
+pub const PASSWORD: &str = "pw-Zq81x7";
 
 /// A server with a database of its own.
-pub(crate) struct Postgres {
+pub struct Postgres {
     programs: PathBuf,
     folder: Folder,
     port: u16,
@@ -35,19 +37,20 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     /// Starts one that has the tables of the outbox. Without PostgreSQL the test is skipped.
-    pub(crate) fn start() -> Option<Postgres> {
+    pub fn start() -> Option<Postgres> {
         let postgres = Postgres::empty()?;
-        postgres.sql(qwerq_outbox::TABLES);
+        let tables = Command::new(binary()).args(["outbox", "sql"]).finish();
+        postgres.sql(&stdout(&tables));
         Some(postgres)
     }
 
     /// Whether its programs are there. If not, the test is skipped.
-    pub(crate) fn is_installed() -> bool {
+    pub fn is_installed() -> bool {
         program("initdb").is_some()
     }
 
     /// Starts one without tables.
-    pub(crate) fn empty() -> Option<Postgres> {
+    pub fn empty() -> Option<Postgres> {
         let programs = program("initdb")?.parent().expect("a program is in a folder").to_owned();
         let folder = Folder::new();
         let mut initdb = folder.command(&programs.join("initdb"));
@@ -62,22 +65,22 @@ impl Postgres {
         Some(postgres)
     }
 
-    pub(crate) fn port(&self) -> u16 {
+    pub fn port(&self) -> u16 {
         self.port
     }
 
     /// The URL of the database, with the password.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         url_at(self.port)
     }
 
     /// The folder of its Unix socket.
-    pub(crate) fn socket_folder(&self) -> &Path {
+    pub fn socket_folder(&self) -> &Path {
         self.folder.0.path()
     }
 
     /// One of PostgreSQL's client programs, such as `pg_dump`, that connects to this database.
-    pub(crate) fn client(&self, name: &str) -> Command {
+    pub fn client(&self, name: &str) -> Command {
         let mut client = Command::new(self.programs.join(name));
         client.env("PGHOST", self.socket_folder()).env("PGPORT", self.port.to_string()).env("PGUSER", "shop").env("PGDATABASE", "shop");
         client
@@ -85,7 +88,7 @@ impl Postgres {
 
     /// Runs statements in one transaction. The result has a line for each row, with `|` between the columns.
     #[track_caller]
-    pub(crate) fn sql(&self, statements: &str) -> String {
+    pub fn sql(&self, statements: &str) -> String {
         let output = self.client("psql").args(["-XqAt", "-v", "ON_ERROR_STOP=1", "-c", statements]).finish();
         assert!(output.status.success(), "{statements}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
@@ -93,17 +96,17 @@ impl Postgres {
 
     /// The number of rows of a table, which a `where` may follow.
     #[track_caller]
-    pub(crate) fn count(&self, table: &str) -> u64 {
+    pub fn count(&self, table: &str) -> u64 {
         self.sql(&format!("select count(*) from {table}")).parse().expect("a number")
     }
 
     /// Writes a file that only the server may read.
-    pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
+    pub fn write(&self, name: &str, text: &str) -> PathBuf {
         self.folder.write(name, text)
     }
 
     /// Ends the server as a crash does: what it has not written is lost.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             signal(&child, Signal::QUIT);
             child.wait().expect("the process was ours");
@@ -111,7 +114,7 @@ impl Postgres {
     }
 
     /// Kills the server if it runs, and starts it on the same port. The settings, such as `ssl=on`, join those that it had.
-    pub(crate) fn restart(&mut self, settings: &[&str]) {
+    pub fn restart(&mut self, settings: &[&str]) {
         self.kill();
         self.settings.extend(settings.iter().map(|setting| (*setting).to_owned()));
         self.launch();
@@ -132,7 +135,7 @@ impl Drop for Postgres {
 }
 
 /// PgBouncer in transaction mode. It has two connections to the server and uses them in turn, so a session keeps nothing.
-pub(crate) struct PgBouncer {
+pub struct PgBouncer {
     _folder: Folder,
     port: u16,
     child: Child,
@@ -140,7 +143,7 @@ pub(crate) struct PgBouncer {
 
 impl PgBouncer {
     /// Starts one. Without PgBouncer the test is skipped.
-    pub(crate) fn before(postgres: &Postgres) -> Option<PgBouncer> {
+    pub fn before(postgres: &Postgres) -> Option<PgBouncer> {
         let (program, folder, port) = (program("pgbouncer")?, Folder::new(), free_port());
         let users = folder.write("users", &format!("\"shop\" \"{PASSWORD}\"\n"));
         let settings = format!(
@@ -157,7 +160,7 @@ impl PgBouncer {
     }
 
     /// The URL of the database through PgBouncer.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         url_at(self.port)
     }
 }
@@ -171,7 +174,7 @@ impl Drop for PgBouncer {
 }
 
 /// The URL of the database at a port of this machine.
-pub(crate) fn url_at(port: u16) -> String {
+pub fn url_at(port: u16) -> String {
     format!("postgres://shop:{PASSWORD}@127.0.0.1:{port}/shop")
 }
 

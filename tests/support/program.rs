@@ -11,43 +11,43 @@ use super::patience::Patient;
 use super::signal::signal;
 
 /// A program that runs; killed when dropped.
-pub(crate) struct Program {
+pub struct Program {
     child: Child,
     lines: Lines<BufReader<Patient<ChildStdout>>>,
 }
 
 impl Program {
     /// Starts it with a broker's address.
-    pub(crate) fn start(command: &mut Command, broker: &Broker) -> Program {
+    pub fn start(command: &mut Command, broker: &Broker) -> Program {
         Program::start_with(command, &broker.broker())
     }
 
     /// Starts it with the addresses of one or several brokers.
-    pub(crate) fn start_with(command: &mut Command, brokers: &str) -> Program {
+    pub fn start_with(command: &mut Command, brokers: &str) -> Program {
         command.env("QWERQ_BROKER", brokers).stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let stdout = Patient::new("the program says something", child.stdout.take().expect("stdout is piped"));
         Program { child, lines: BufReader::new(stdout).lines() }
     }
 
-    pub(crate) fn line(&mut self) -> String {
+    pub fn line(&mut self) -> String {
         self.lines.next().expect("the program says more").expect("stdout is text")
     }
 
     /// What it says until it ends by itself, which it does well.
-    pub(crate) fn rest(mut self) -> Vec<String> {
+    pub fn rest(mut self) -> Vec<String> {
         let lines = self.lines.by_ref().map(|line| line.expect("stdout is text")).collect();
         assert!(self.child.finish().status.success());
         lines
     }
 
     /// Ctrl-C.
-    pub(crate) fn interrupt(&self) {
+    pub fn interrupt(&self) {
         signal(&self.child, Signal::INT);
     }
 
     /// What an orchestrator does first.
-    pub(crate) fn terminate(&self) {
+    pub fn terminate(&self) {
         signal(&self.child, Signal::TERM);
     }
 }

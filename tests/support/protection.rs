@@ -10,11 +10,11 @@ use super::certificates::Certificates;
 use super::patience::{Patient, connect};
 
 /// The secret of `--auth-token`.
-pub(crate) const ADMIN: &str = "the admin's";
+pub const ADMIN: &str = "the admin's";
 
 /// A certificate, and the token that commands show.
-pub(crate) struct Protection {
-    pub(crate) certificates: Certificates,
+pub struct Protection {
+    pub certificates: Certificates,
     /// The admin's, unless a test says otherwise.
     token: Mutex<String>,
     /// How many others there are.
@@ -22,43 +22,43 @@ pub(crate) struct Protection {
 }
 
 impl Protection {
-    pub(crate) fn new() -> Protection {
+    pub fn new() -> Protection {
         Protection { certificates: Certificates::new(), token: Mutex::new(ADMIN.to_owned()), made: AtomicU32::new(0) }
     }
 
     /// The flags of a broker.
-    pub(crate) fn flags(&self) -> Vec<String> {
+    pub fn flags(&self) -> Vec<String> {
         [self.certificates.flags(), vec!["--auth-token".to_owned(), ADMIN.to_owned()]].concat()
     }
 
     /// Those of a node, which shows its certificate to the other nodes too.
-    pub(crate) fn flags_of_member(&self) -> Vec<String> {
+    pub fn flags_of_member(&self) -> Vec<String> {
         [self.certificates.flags_of_member(), vec!["--auth-token".to_owned(), ADMIN.to_owned()]].concat()
     }
 
     /// The name of the next token.
-    pub(crate) fn next_name(&self) -> String {
+    pub fn next_name(&self) -> String {
         format!("service-{}", self.made.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Has commands show another token from now on.
-    pub(crate) fn show(&self, token: String) {
+    pub fn show(&self, token: String) {
         *self.token.lock().expect("no panic") = token;
     }
 
     /// Tells a client whom to trust, and the token.
-    pub(crate) fn tell(&self, command: &mut Command) {
+    pub fn tell(&self, command: &mut Command) {
         let token = self.token.lock().expect("no panic");
         command.env("QWERQ_AUTH_TOKEN", &*token).env("QWERQ_TLS_CA", self.certificates.path("ca.pem"));
     }
 
     /// GET by TLS, as the admin: status and body.
-    pub(crate) fn get(&self, address: SocketAddr, path: &str) -> (u16, String) {
+    pub fn get(&self, address: SocketAddr, path: &str) -> (u16, String) {
         self.get_by(address, path, &format!("Authorization: Bearer {ADMIN}"))
     }
 
     /// The same with another line that says who asks.
-    pub(crate) fn get_by(&self, address: SocketAddr, path: &str, who: &str) -> (u16, String) {
+    pub fn get_by(&self, address: SocketAddr, path: &str, who: &str) -> (u16, String) {
         let mut stream = self.certificates.speak(Patient::new("a request over HTTPS is answered", connect(address)));
         let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{who}\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("a request sent");

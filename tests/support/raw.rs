@@ -11,7 +11,7 @@ use qwerq_proto::{Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, wi
 use super::patience::{Wait, connect, give_up};
 
 /// A bare connection.
-pub(crate) struct Raw {
+pub struct Raw {
     stream: TcpStream,
     buffer: BytesMut,
     /// Bytes that it reads in a second; `None`: as many as come.
@@ -20,13 +20,13 @@ pub(crate) struct Raw {
 
 impl Raw {
     /// Connects and says nothing.
-    pub(crate) fn connect(address: SocketAddr) -> Raw {
+    pub fn connect(address: SocketAddr) -> Raw {
         Raw { stream: connect(address), buffer: BytesMut::new(), speed: None }
     }
 
     /// Connects and says HELLO.
     #[track_caller]
-    pub(crate) fn hello(address: SocketAddr) -> Raw {
+    pub fn hello(address: SocketAddr) -> Raw {
         let mut raw = Raw::connect(address);
         let hello = wire::Hello { min_protocol: 1, max_protocol: 1, client_name: "test".to_owned(), ..wire::Hello::default() };
         raw.send(Opcode::Hello, None, &hello);
@@ -35,23 +35,23 @@ impl Raw {
     }
 
     /// From now on it reads so many bytes in a second, and the system takes little ahead of it, as at the end of a slow link.
-    pub(crate) fn read_slowly(&mut self, speed: u32) {
+    pub fn read_slowly(&mut self, speed: u32) {
         socket2::SockRef::from(&self.stream).set_recv_buffer_size(128 << 10).expect("a socket");
         self.speed = Some(speed);
     }
 
     /// Writes bytes as they are; whether the peer still took them.
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> bool {
+    pub fn write(&mut self, bytes: &[u8]) -> bool {
         self.stream.write_all(bytes).is_ok()
     }
 
     /// Sends a frame.
-    pub(crate) fn send(&mut self, opcode: Opcode, request_id: Option<u32>, message: &impl Message) {
+    pub fn send(&mut self, opcode: Opcode, request_id: Option<u32>, message: &impl Message) {
         assert!(self.offer(opcode, request_id, message), "the broker reads");
     }
 
     /// Sends a frame to a broker that may be gone; whether it was still taken.
-    pub(crate) fn offer(&mut self, opcode: Opcode, request_id: Option<u32>, message: &impl Message) -> bool {
+    pub fn offer(&mut self, opcode: Opcode, request_id: Option<u32>, message: &impl Message) -> bool {
         let mut bytes = Vec::new();
         encode_frame(&mut bytes, opcode, request_id, message);
         self.write(&bytes)
@@ -59,7 +59,7 @@ impl Raw {
 
     /// The next frame that is no heartbeat; `None` when the broker closed the connection.
     #[track_caller]
-    pub(crate) fn next(&mut self) -> Option<Frame> {
+    pub fn next(&mut self) -> Option<Frame> {
         self.next_until("the broker sends a frame")
     }
 
@@ -100,7 +100,7 @@ impl Raw {
 
     /// The next frame, which must have this opcode.
     #[track_caller]
-    pub(crate) fn expect<M: Message + Default>(&mut self, opcode: Opcode) -> M {
+    pub fn expect<M: Message + Default>(&mut self, opcode: Opcode) -> M {
         let frame = self.next_until(&format!("the broker sends {}", opcode.name())).expect("the connection is open");
         let got = Opcode::from_u8(frame.opcode);
         if got == Some(Opcode::Error) && opcode != Opcode::Error {
@@ -112,7 +112,7 @@ impl Raw {
 
     /// The next frame is this error.
     #[track_caller]
-    pub(crate) fn expect_error(&mut self, name: &str) -> wire::Error {
+    pub fn expect_error(&mut self, name: &str) -> wire::Error {
         let error: wire::Error = self.expect(Opcode::Error);
         assert_eq!(error.name, name, "{error:?}");
         error
@@ -120,14 +120,14 @@ impl Raw {
 
     /// Publishes and returns the results.
     #[track_caller]
-    pub(crate) fn publish(&mut self, publish: &wire::Publish) -> Vec<wire::PublishResult> {
+    pub fn publish(&mut self, publish: &wire::Publish) -> Vec<wire::PublishResult> {
         self.send(Opcode::Publish, None, publish);
         self.expect::<wire::PublishAck>(Opcode::PublishAck).results
     }
 
     /// Publishes payloads without anything else.
     #[track_caller]
-    pub(crate) fn publish_payloads(&mut self, queue: &str, payloads: &[&[u8]]) -> Vec<wire::PublishResult> {
+    pub fn publish_payloads(&mut self, queue: &str, payloads: &[&[u8]]) -> Vec<wire::PublishResult> {
         let item = |payload: &&[u8]| wire::PublishItem { payload: bytes::Bytes::copy_from_slice(payload), ..wire::PublishItem::default() };
         self.publish(&wire::Publish { queue: queue.to_owned(), items: payloads.iter().map(item).collect(), ..wire::Publish::default() })
     }
@@ -137,7 +137,7 @@ impl Raw {
 impl Raw {
     /// Subscribes as 1 to a group of a queue with room for `prefetch` messages, working on one at a time.
     #[track_caller]
-    pub(crate) fn consume(&mut self, queue: &str, group: &str, prefetch: u32) -> wire::ConsumeAck {
+    pub fn consume(&mut self, queue: &str, group: &str, prefetch: u32) -> wire::ConsumeAck {
         self.consume_as(&wire::Consume {
             subscription: 1,
             queue: queue.to_owned(),
@@ -148,14 +148,14 @@ impl Raw {
     }
 
     #[track_caller]
-    pub(crate) fn consume_as(&mut self, consume: &wire::Consume) -> wire::ConsumeAck {
+    pub fn consume_as(&mut self, consume: &wire::Consume) -> wire::ConsumeAck {
         self.send(Opcode::Consume, None, consume);
         self.expect(Opcode::ConsumeAck)
     }
 
     /// The next deliveries, exactly so many.
     #[track_caller]
-    pub(crate) fn take(&mut self, count: usize) -> Vec<wire::Delivered> {
+    pub fn take(&mut self, count: usize) -> Vec<wire::Delivered> {
         let mut taken = Vec::new();
         while taken.len() < count {
             taken.extend(self.expect::<wire::Deliver>(Opcode::Message).messages);
@@ -166,25 +166,20 @@ impl Raw {
 
     /// The next delivery.
     #[track_caller]
-    pub(crate) fn take_one(&mut self) -> wire::Delivered {
+    pub fn take_one(&mut self) -> wire::Delivered {
         self.take(1).remove(0)
     }
 
     /// The next delivery; those that come in the same frame go behind the others in `waiting`.
     #[track_caller]
-    pub(crate) fn take_one_of_many(&mut self, waiting: &mut std::collections::VecDeque<wire::Delivered>) -> wire::Delivered {
+    pub fn take_one_of_many(&mut self, waiting: &mut std::collections::VecDeque<wire::Delivered>) -> wire::Delivered {
         waiting.extend(self.expect::<wire::Deliver>(Opcode::Message).messages);
         waiting.pop_front().expect("a MESSAGE holds messages")
     }
 
     /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY of one lease, confirmed; what is delivered meanwhile comes back too.
     #[track_caller]
-    pub(crate) fn settle(
-        &mut self,
-        opcode: Opcode,
-        delivered: &wire::Delivered,
-        settle: wire::Settle,
-    ) -> (wire::Settled, Vec<wire::Delivered>) {
+    pub fn settle(&mut self, opcode: Opcode, delivered: &wire::Delivered, settle: wire::Settle) -> (wire::Settled, Vec<wire::Delivered>) {
         let settle = wire::Settle { lease_ids: vec![delivered.lease_id.clone()], confirm: true, ..settle };
         self.send(opcode, None, &settle);
         let mut meanwhile = Vec::new();
@@ -202,7 +197,7 @@ impl Raw {
 
     /// Acknowledges, and waits until it is durable.
     #[track_caller]
-    pub(crate) fn ack(&mut self, delivered: &wire::Delivered) -> Vec<wire::Delivered> {
+    pub fn ack(&mut self, delivered: &wire::Delivered) -> Vec<wire::Delivered> {
         let (settled, meanwhile) = self.settle(Opcode::Ack, delivered, wire::Settle::default());
         assert_eq!(settled.settled, 1, "{settled:?}");
         meanwhile
@@ -210,27 +205,27 @@ impl Raw {
 
     /// A request that is answered by one frame.
     #[track_caller]
-    pub(crate) fn ask<M: Message + Default>(&mut self, opcode: Opcode, request: &impl Message, answer: Opcode) -> M {
+    pub fn ask<M: Message + Default>(&mut self, opcode: Opcode, request: &impl Message, answer: Opcode) -> M {
         self.send(opcode, None, request);
         self.expect(answer)
     }
 
     /// Creates a queue.
     #[track_caller]
-    pub(crate) fn create(&mut self, name: &str, options: wire::QueueOptions) -> wire::QueueInfo {
+    pub fn create(&mut self, name: &str, options: wire::QueueOptions) -> wire::QueueInfo {
         let create = wire::QueueCreate { name: name.to_owned(), options: Some(options) };
         self.ask(Opcode::QueueCreate, &create, Opcode::QueueInfoResponse)
     }
 
     /// What the broker says of a queue.
     #[track_caller]
-    pub(crate) fn info(&mut self, name: &str) -> wire::QueueInfo {
+    pub fn info(&mut self, name: &str) -> wire::QueueInfo {
         self.ask(Opcode::QueueInfo, &wire::QueueName { name: name.to_owned() }, Opcode::QueueInfoResponse)
     }
 
     /// The messages that are stored in a queue, whoever works on them.
     #[track_caller]
-    pub(crate) fn stored(&mut self, queue: &str) -> Vec<wire::Delivered> {
+    pub fn stored(&mut self, queue: &str) -> Vec<wire::Delivered> {
         let mut stored: Vec<wire::Delivered> = Vec::new();
         loop {
             let from_seq = stored.last().map_or(0, |last| last.seq + 1);
@@ -245,13 +240,13 @@ impl Raw {
 
     /// The dead letters of a queue.
     #[track_caller]
-    pub(crate) fn letters(&mut self, queue: &str) -> Vec<wire::Delivered> {
+    pub fn letters(&mut self, queue: &str) -> Vec<wire::Delivered> {
         let wanted = wire::DeadLetters { queue: queue.to_owned(), ..wire::DeadLetters::default() };
         self.ask::<wire::Fetched>(Opcode::DeadLetters, &wanted, Opcode::Fetched).messages
     }
 }
 
 /// The value of a header.
-pub(crate) fn header<'a>(delivered: &'a wire::Delivered, name: &str) -> Option<&'a str> {
+pub fn header<'a>(delivered: &'a wire::Delivered, name: &str) -> Option<&'a str> {
     delivered.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
 }

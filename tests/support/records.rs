@@ -5,13 +5,13 @@ use qwerq_proto::{Opcode, wire};
 use super::raw::Raw;
 
 /// The options of a queue that keeps records for a day, and retries at once.
-pub(crate) fn keeping() -> wire::QueueOptions {
+pub fn keeping() -> wire::QueueOptions {
     wire::QueueOptions { keep_finished_ms: Some(86_400_000), retry_backoff_first_ms: Some(0), ..wire::QueueOptions::default() }
 }
 
 /// All pages of a list, the oldest record first.
 #[track_caller]
-pub(crate) fn listed(raw: &mut Raw, mut list: wire::RecordList) -> Vec<wire::Tracked> {
+pub fn listed(raw: &mut Raw, mut list: wire::RecordList) -> Vec<wire::Tracked> {
     let mut all = Vec::new();
     loop {
         let page: wire::Records = raw.ask(Opcode::RecordList, &list, Opcode::Records);
@@ -26,24 +26,24 @@ pub(crate) fn listed(raw: &mut Raw, mut list: wire::RecordList) -> Vec<wire::Tra
 
 /// All records of a queue, the oldest first.
 #[track_caller]
-pub(crate) fn records(raw: &mut Raw, queue: &str) -> Vec<wire::Tracked> {
+pub fn records(raw: &mut Raw, queue: &str) -> Vec<wire::Tracked> {
     listed(raw, wire::RecordList { queue: queue.to_owned(), ..wire::RecordList::default() })
 }
 
 /// The message of a record.
-pub(crate) fn message(record: &wire::Tracked) -> &wire::Delivered {
+pub fn message(record: &wire::Tracked) -> &wire::Delivered {
     record.message.as_ref().expect("a record has its message")
 }
 
 /// Position, group and outcome of each record of a queue.
 #[track_caller]
-pub(crate) fn endings(raw: &mut Raw, queue: &str) -> Vec<String> {
+pub fn endings(raw: &mut Raw, queue: &str) -> Vec<String> {
     records(raw, queue).iter().map(|record| format!("{} {} {}", message(record).seq, record.group, record.outcome)).collect()
 }
 
 /// Publishes a message, and lets the group `g` end it by ACK or REJECT.
 #[track_caller]
-pub(crate) fn finish(raw: &mut Raw, queue: &str, payload: &[u8], opcode: Opcode) {
+pub fn finish(raw: &mut Raw, queue: &str, payload: &[u8], opcode: Opcode) {
     assert_eq!(raw.publish_payloads(queue, &[payload])[0].error, None);
     let [delivered] = &super::regions::fetch(raw, queue, "g")[..] else { panic!("one message waits") };
     assert_eq!(raw.settle(opcode, delivered, wire::Settle::default()).0.settled, 1);

@@ -8,7 +8,7 @@ use qwerq_proto::{Opcode, wire};
 
 use super::raw::Raw;
 
-pub(crate) const CONTRACT: &str = r#"syntax = "proto3";
+pub const CONTRACT: &str = r#"syntax = "proto3";
 package shop;
 message Customer { string region = 1; }
 message Order {
@@ -19,10 +19,10 @@ message Order {
 "#;
 
 /// Takes the orders with an even number.
-pub(crate) const EU: &str = r#"customer.region == "EU""#;
+pub const EU: &str = r#"customer.region == "EU""#;
 
 /// Cannot be evaluated for order 3, and matches the orders 4 and 5.
-pub(crate) const DIVIDING: &str = "200 / (total_cents - 300) > 0";
+pub const DIVIDING: &str = "200 / (total_cents - 300) > 0";
 
 #[derive(prost::Message)]
 struct Order {
@@ -41,11 +41,11 @@ struct Customer {
 }
 
 /// The registration of a text whose message is `shop.Order`.
-pub(crate) fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
+pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("order.proto");
     std::fs::write(&file, text).expect("it is writable");
-    let descriptor_set = qwerq_codegen::compile::compile(&file, &[]).expect("it compiles").descriptor_set.into();
+    let descriptor_set = protox::compile([&file], [folder.path()]).expect("it compiles").encode_to_vec().into();
     wire::SchemaRegister {
         queue: queue.to_owned(),
         descriptor_set,
@@ -55,14 +55,14 @@ pub(crate) fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
 }
 
 /// Gives a queue the contract, and returns the connection.
-pub(crate) fn register(address: SocketAddr, queue: &str) -> Raw {
+pub fn register(address: SocketAddr, queue: &str) -> Raw {
     let mut raw = Raw::hello(address);
     let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &registration(queue, CONTRACT), Opcode::SchemaResponse);
     raw
 }
 
 /// An order with a total of 100 times its number. It is from the EU if that is even, and otherwise from the US.
-pub(crate) fn order(number: u32) -> wire::PublishItem {
+pub fn order(number: u32) -> wire::PublishItem {
     let customer = Some(Customer { region: if number.is_multiple_of(2) { "EU" } else { "US" }.to_owned() });
     let payload = Order { number, customer, total_cents: 100 * i64::from(number) }.encode_to_vec().into();
     wire::PublishItem { payload, ..wire::PublishItem::default() }
@@ -70,38 +70,38 @@ pub(crate) fn order(number: u32) -> wire::PublishItem {
 
 /// Publishes items that the queue must accept.
 #[track_caller]
-pub(crate) fn publish_items(raw: &mut Raw, queue: &str, items: Vec<wire::PublishItem>) {
+pub fn publish_items(raw: &mut Raw, queue: &str, items: Vec<wire::PublishItem>) {
     let results = raw.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() });
     assert_eq!(results.iter().find_map(|result| result.error.as_ref()), None);
 }
 
 #[track_caller]
-pub(crate) fn publish(raw: &mut Raw, queue: &str, numbers: Range<u32>) {
+pub fn publish(raw: &mut Raw, queue: &str, numbers: Range<u32>) {
     for some in Vec::from_iter(numbers).chunks(5_000) {
         publish_items(raw, queue, some.iter().copied().map(order).collect());
     }
 }
 
-pub(crate) fn numbers(messages: &[wire::Delivered]) -> Vec<u32> {
+pub fn numbers(messages: &[wire::Delivered]) -> Vec<u32> {
     messages.iter().map(|message| Order::decode(&*message.payload).expect("an order").number).collect()
 }
 
 /// What a group gets at once.
 #[track_caller]
-pub(crate) fn fetch(raw: &mut Raw, queue: &str, group: &str) -> Vec<wire::Delivered> {
+pub fn fetch(raw: &mut Raw, queue: &str, group: &str) -> Vec<wire::Delivered> {
     raw.send(Opcode::Fetch, Some(1), &wire::Fetch { queue: queue.to_owned(), group: group.to_owned(), max: 100, ..wire::Fetch::default() });
     raw.expect::<wire::Fetched>(Opcode::Fetched).messages
 }
 
 /// Takes and acknowledges all that a group gets; the numbers of those orders.
 #[track_caller]
-pub(crate) fn drain(raw: &mut Raw, queue: &str, group: &str) -> Vec<u32> {
+pub fn drain(raw: &mut Raw, queue: &str, group: &str) -> Vec<u32> {
     end_all(raw, queue, group, Opcode::Ack)
 }
 
 /// The same, but they become dead letters.
 #[track_caller]
-pub(crate) fn reject_all(raw: &mut Raw, queue: &str, group: &str) -> Vec<u32> {
+pub fn reject_all(raw: &mut Raw, queue: &str, group: &str) -> Vec<u32> {
     end_all(raw, queue, group, Opcode::Reject)
 }
 

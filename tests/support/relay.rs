@@ -15,7 +15,7 @@ use super::patience::{Patient, Wait, give_up};
 use super::signal::signal;
 
 /// `qwer-q outbox` for a database, whatever the variables of the one who runs the tests say.
-pub(crate) fn outbox_command(url: &str, args: &[&str]) -> Command {
+pub fn outbox_command(url: &str, args: &[&str]) -> Command {
     let mut command = Command::new(binary());
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
         command.env_remove(name);
@@ -25,21 +25,21 @@ pub(crate) fn outbox_command(url: &str, args: &[&str]) -> Command {
 }
 
 /// A relay that runs; killed when dropped.
-pub(crate) struct Relay {
+pub struct Relay {
     child: Child,
     log: NamedTempFile,
     /// Where /metrics and /readyz are.
-    pub(crate) http: SocketAddr,
+    pub http: SocketAddr,
 }
 
 impl Relay {
     /// Starts one with further flags. It may not have connected yet.
-    pub(crate) fn start(url: &str, broker: &str, flags: &[&str]) -> Relay {
+    pub fn start(url: &str, broker: &str, flags: &[&str]) -> Relay {
         Relay::start_by(outbox_command(url, &["relay", "--broker", broker]).args(flags))
     }
 
     /// The same by a command of the test's.
-    pub(crate) fn start_by(command: &mut Command) -> Relay {
+    pub fn start_by(command: &mut Command) -> Relay {
         let log = NamedTempFile::new().expect("a temporary file");
         command.env("QWERQ_METRICS_PORT", "0").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.reopen().expect("it is there"));
         let mut child = command.spawn().expect("the binary starts");
@@ -51,17 +51,17 @@ impl Relay {
         relay
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.log.path()).expect("the log is text")
     }
 
     /// Waits until something is so. If it never is, the test fails with the log.
     #[track_caller]
-    pub(crate) fn until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+    pub fn until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
         let mut wait = Wait::default();
         while !is_so() {
             if !wait.goes_on(0) {
@@ -72,29 +72,29 @@ impl Relay {
 
     /// Waits until the log has these words.
     #[track_caller]
-    pub(crate) fn until_says(&self, words: &str) {
+    pub fn until_says(&self, words: &str) {
         self.until(&format!("the relay says {words:?}"), || self.log().contains(words));
     }
 
     /// GET: status and body.
-    pub(crate) fn get(&self, path: &str) -> (u16, String) {
+    pub fn get(&self, path: &str) -> (u16, String) {
         let answer = ask(self.http, "GET", path, &[], b"");
         (answer.status, answer.text().to_owned())
     }
 
     /// A sample of /metrics, by its name after `qwerq_relay_`.
-    pub(crate) fn metric(&self, name: &str) -> f64 {
+    pub fn metric(&self, name: &str) -> f64 {
         let (body, start) = (self.get("/metrics").1, format!("qwerq_relay_{name} "));
         body.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or_else(|| panic!("{name} is in {body}"))
     }
 
-    pub(crate) fn signal(&self, kind: Signal) {
+    pub fn signal(&self, kind: Signal) {
         signal(&self.child, kind);
     }
 
     /// SIGTERM, and the exit status.
     #[track_caller]
-    pub(crate) fn terminate(&mut self) -> ExitStatus {
+    pub fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.child.finish().status
     }

@@ -8,10 +8,10 @@ use super::child::Finish;
 use super::cli::{stderr, stdout};
 
 /// A repository whose branch `main` has a commit; the branch `change`, which begins there, is checked out.
-pub(crate) struct Repository(tempfile::TempDir);
+pub struct Repository(tempfile::TempDir);
 
 impl Repository {
-    pub(crate) fn new(files: &[(&str, &str)]) -> Repository {
+    pub fn new(files: &[(&str, &str)]) -> Repository {
         let repository = Repository(tempfile::tempdir().expect("a temporary directory"));
         repository.git(&["init", "--quiet", "--initial-branch", "main"]);
         files.iter().for_each(|(name, text)| repository.write(name, text));
@@ -20,34 +20,34 @@ impl Repository {
         repository
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.0.path()
     }
 
-    pub(crate) fn git(&self, args: &[&str]) -> String {
+    pub fn git(&self, args: &[&str]) -> String {
         git(self.path(), args)
     }
 
-    pub(crate) fn write(&self, name: &str, text: &str) {
+    pub fn write(&self, name: &str, text: &str) {
         let path = self.path().join(name);
         fs::create_dir_all(path.parent().expect("it is in a folder")).expect("the folder can be made");
         fs::write(path, text).expect("the file can be written");
     }
 
-    pub(crate) fn edit(&self, name: &str, from: &str, to: &str) {
+    pub fn edit(&self, name: &str, from: &str, to: &str) {
         let text = fs::read_to_string(self.path().join(name)).expect("the file is there");
         assert!(text.contains(from), "{from:?} is not in {text}");
         self.write(name, &text.replace(from, to));
     }
 
-    pub(crate) fn commit(&self) {
+    pub fn commit(&self) {
         self.git(&["add", "--all"]);
         self.git(&["commit", "--quiet", "--allow-empty", "--message", "A step"]);
     }
 }
 
 /// Runs git, which must succeed, with nothing of whoever runs the tests; its stdout.
-pub(crate) fn git(folder: &Path, args: &[&str]) -> String {
+pub fn git(folder: &Path, args: &[&str]) -> String {
     let mut command = Command::new("git");
     command.args(["-c", "user.name=A", "-c", "user.email=a@example.com", "-c", "protocol.file.allow=always"]).args(args);
     let output = command.current_dir(folder).env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_NOSYSTEM", "1").finish();

@@ -15,7 +15,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Why a session has ended.
 #[derive(Debug)]
-pub(crate) enum Ended {
+pub enum Ended {
     /// The node answered with an error.
     Error(Box<wire::Error>),
     /// It is not there, does not answer, or has closed.
@@ -27,19 +27,19 @@ trait Stream: Read + Write {}
 
 impl<S: Read + Write> Stream for S {}
 
-pub(crate) struct Session {
+pub struct Session {
     stream: Box<dyn Stream>,
     buffer: BytesMut,
 }
 
 impl Session {
     /// Connects and says HELLO.
-    pub(crate) fn open(address: SocketAddr, features: &[&str]) -> Result<Session, Ended> {
+    pub fn open(address: SocketAddr, features: &[&str]) -> Result<Session, Ended> {
         Session::greet(Box::new(dial(address)?), features, "")
     }
 
     /// The same by TLS, with a token.
-    pub(crate) fn open_by_tls(address: SocketAddr, features: &[&str], certificates: &Certificates, token: &str) -> Result<Session, Ended> {
+    pub fn open_by_tls(address: SocketAddr, features: &[&str], certificates: &Certificates, token: &str) -> Result<Session, Ended> {
         Session::greet(Box::new(certificates.speak(dial(address)?)), features, token)
     }
 
@@ -52,14 +52,14 @@ impl Session {
         Ok(session)
     }
 
-    pub(crate) fn send(&mut self, opcode: Opcode, message: &impl Message) -> Result<(), Ended> {
+    pub fn send(&mut self, opcode: Opcode, message: &impl Message) -> Result<(), Ended> {
         let mut bytes = Vec::new();
         encode_frame(&mut bytes, opcode, None, message);
         self.stream.write_all(&bytes).map_err(|_| Ended::Gone)
     }
 
     /// The next frame that is no heartbeat.
-    pub(crate) fn next(&mut self) -> Result<Frame, Ended> {
+    pub fn next(&mut self) -> Result<Frame, Ended> {
         let decoder = FrameDecoder::new(MAX_FRAME_BYTES);
         loop {
             if let Some(frame) = decoder.decode(&mut self.buffer).expect("the broker speaks frames") {
@@ -80,7 +80,7 @@ impl Session {
     }
 
     /// A request, and its answer.
-    pub(crate) fn ask<M: Message + Default>(&mut self, opcode: Opcode, request: &impl Message, answer: Opcode) -> Result<M, Ended> {
+    pub fn ask<M: Message + Default>(&mut self, opcode: Opcode, request: &impl Message, answer: Opcode) -> Result<M, Ended> {
         self.send(opcode, request)?;
         let frame = self.next()?;
         assert_eq!(Opcode::from_u8(frame.opcode), Some(answer));
@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// Publishes one message to a queue.
-    pub(crate) fn publish(&mut self, queue: &str, item: wire::PublishItem) -> Result<wire::PublishResult, Ended> {
+    pub fn publish(&mut self, queue: &str, item: wire::PublishItem) -> Result<wire::PublishResult, Ended> {
         let publish = wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() };
         let mut ack: wire::PublishAck = self.ask(Opcode::Publish, &publish, Opcode::PublishAck)?;
         let result = ack.results.remove(0);

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// Sends a signal. After SIGSTOP it returns when every thread stands still, which may take a while on a busy machine.
 #[track_caller]
-pub(crate) fn signal(child: &Child, signal: Signal) {
+pub fn signal(child: &Child, signal: Signal) {
     let pid = Pid::from_child(child);
     kill_process(pid, signal).expect("the process runs");
     if signal == Signal::STOP {

@@ -4,41 +4,41 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::support::broker::Broker;
-use crate::support::certificates::Certificates;
-use crate::support::http::{Answer, ask, ask_by_tls};
+use super::broker::Broker;
+use super::certificates::Certificates;
+use super::http::{Answer, ask, ask_by_tls};
 
 /// Starts a broker with an SQS port and further flags.
-pub(crate) fn start(flags: &[&str]) -> (Broker, Sqs<'static>) {
+pub fn start(flags: &[&str]) -> (Broker, Sqs<'static>) {
     let broker = Broker::start(&[&["--sqs-port", "0"], flags].concat());
     let sqs = Sqs::of(&broker);
     (broker, sqs)
 }
 
 #[derive(Clone)]
-pub(crate) struct Sqs<'a> {
-    pub(crate) address: SocketAddr,
+pub struct Sqs<'a> {
+    pub address: SocketAddr,
     /// The access key id.
-    pub(crate) key: String,
+    pub key: String,
     /// With them it speaks TLS.
-    pub(crate) certificates: Option<&'a Certificates>,
+    pub certificates: Option<&'a Certificates>,
 }
 
 impl<'a> Sqs<'a> {
-    pub(crate) fn of(broker: &Broker) -> Sqs<'a> {
+    pub fn of(broker: &Broker) -> Sqs<'a> {
         Sqs::at(broker.sqs)
     }
 
-    pub(crate) fn at(address: Option<SocketAddr>) -> Sqs<'a> {
+    pub fn at(address: Option<SocketAddr>) -> Sqs<'a> {
         Sqs { address: address.expect("the SQS port is on"), key: "dummy".to_owned(), certificates: None }
     }
 
-    pub(crate) fn with_key(&self, key: &str) -> Sqs<'a> {
+    pub fn with_key(&self, key: &str) -> Sqs<'a> {
         Sqs { key: key.trim().to_owned(), ..self.clone() }
     }
 
     /// Posts a body with further headers.
-    pub(crate) fn post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub fn post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
         let signed =
             format!("AWS4-HMAC-SHA256 Credential={}/20260101/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0", self.key);
         let headers = [headers, &[("Authorization", &signed)]].concat();
@@ -48,55 +48,55 @@ impl<'a> Sqs<'a> {
         }
     }
 
-    pub(crate) fn call_with(&self, action: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub fn call_with(&self, action: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
         let target = format!("AmazonSQS.{action}");
         self.post("/", &[headers, &[("Content-Type", "application/x-amz-json-1.0"), ("X-Amz-Target", &target)]].concat(), body)
     }
 
-    pub(crate) fn call(&self, action: &str, parameters: Value) -> Answer {
+    pub fn call(&self, action: &str, parameters: Value) -> Answer {
         self.call_with(action, &[], parameters.to_string().as_bytes())
     }
 
     /// The result of an action that must succeed.
     #[track_caller]
-    pub(crate) fn ok(&self, action: &str, parameters: Value) -> Value {
+    pub fn ok(&self, action: &str, parameters: Value) -> Value {
         result(&self.call(action, parameters))
     }
 
     /// The code of the error of an action that must fail.
     #[track_caller]
-    pub(crate) fn refused(&self, action: &str, parameters: Value) -> String {
+    pub fn refused(&self, action: &str, parameters: Value) -> String {
         code(&self.call(action, parameters))
     }
 
     #[track_caller]
-    pub(crate) fn create(&self, name: &str, attributes: Value) -> Queue<'a> {
+    pub fn create(&self, name: &str, attributes: Value) -> Queue<'a> {
         self.ok("CreateQueue", json!({"QueueName": name, "Attributes": attributes}));
         self.queue(name)
     }
 
     /// A FIFO queue that finds duplicates by their bodies.
     #[track_caller]
-    pub(crate) fn create_fifo(&self, name: &str, attributes: Value) -> Queue<'a> {
+    pub fn create_fifo(&self, name: &str, attributes: Value) -> Queue<'a> {
         self.create(name, merged(json!({"FifoQueue": "true", "ContentBasedDeduplication": "true"}), attributes))
     }
 
     /// A queue, whether it exists or not.
-    pub(crate) fn queue(&self, name: &str) -> Queue<'a> {
+    pub fn queue(&self, name: &str) -> Queue<'a> {
         let url = format!("http://localhost:{}/000000000000/{name}", self.address.port());
         Queue { sqs: self.clone(), url, arn: format!("arn:aws:sqs:eu-west-1:000000000000:{name}") }
     }
 }
 
 #[track_caller]
-pub(crate) fn result(answer: &Answer) -> Value {
+pub fn result(answer: &Answer) -> Value {
     assert_eq!((answer.status, answer.header("content-type")), (200, Some("application/x-amz-json-1.0")), "{}", answer.text());
     answer.json()
 }
 
 /// The code of an error that is the sender's fault, without the prefix that some codes have.
 #[track_caller]
-pub(crate) fn code(answer: &Answer) -> String {
+pub fn code(answer: &Answer) -> String {
     assert!((400..500).contains(&answer.status), "{} {}", answer.status, answer.text());
     let code = answer.header("x-amzn-query-error").and_then(|code| code.strip_suffix(";Sender")).expect("a code");
     code.trim_start_matches("AWS.SimpleQueueService.").to_owned()
@@ -107,114 +107,114 @@ fn merged(mut object: Value, more: Value) -> Value {
     object
 }
 
-pub(crate) fn bodies(messages: &[Value]) -> Vec<&str> {
+pub fn bodies(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["Body"].as_str().expect("a body")).collect()
 }
 
 /// An attribute of a message whose value is text.
-pub(crate) fn text(data_type: &str, value: &str) -> Value {
+pub fn text(data_type: &str, value: &str) -> Value {
     json!({"DataType": data_type, "StringValue": value})
 }
 
 /// The ids that have succeeded, and the ids that have failed with their codes.
-pub(crate) fn outcome(batch: &Value) -> String {
+pub fn outcome(batch: &Value) -> String {
     let entries = ["Successful", "Failed"].into_iter().flat_map(|list| batch[list].as_array().cloned().unwrap_or_default());
     let words = |entry: Value| [&entry["Id"], &entry["Code"]].into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(":");
     entries.map(words).collect::<Vec<_>>().join(" ")
 }
 
-pub(crate) struct Queue<'a> {
+pub struct Queue<'a> {
     sqs: Sqs<'a>,
-    pub(crate) url: String,
-    pub(crate) arn: String,
+    pub url: String,
+    pub arn: String,
 }
 
 impl Queue<'_> {
-    pub(crate) fn call(&self, action: &str, parameters: Value) -> Answer {
+    pub fn call(&self, action: &str, parameters: Value) -> Answer {
         self.sqs.call(action, merged(json!({"QueueUrl": self.url}), parameters))
     }
 
     #[track_caller]
-    pub(crate) fn ok(&self, action: &str, parameters: Value) -> Value {
+    pub fn ok(&self, action: &str, parameters: Value) -> Value {
         result(&self.call(action, parameters))
     }
 
     #[track_caller]
-    pub(crate) fn refused(&self, action: &str, parameters: Value) -> String {
+    pub fn refused(&self, action: &str, parameters: Value) -> String {
         code(&self.call(action, parameters))
     }
 
     #[track_caller]
-    pub(crate) fn send(&self, body: &str) -> Value {
+    pub fn send(&self, body: &str) -> Value {
         self.send_with(body, json!({}))
     }
 
     #[track_caller]
-    pub(crate) fn send_with(&self, body: &str, more: Value) -> Value {
+    pub fn send_with(&self, body: &str, more: Value) -> Value {
         self.ok("SendMessage", merged(json!({"MessageBody": body}), more))
     }
 
     /// Up to ten messages with all attributes, without a wait.
     #[track_caller]
-    pub(crate) fn receive(&self) -> Vec<Value> {
+    pub fn receive(&self) -> Vec<Value> {
         self.receive_with(json!({}))
     }
 
     #[track_caller]
-    pub(crate) fn receive_with(&self, more: Value) -> Vec<Value> {
+    pub fn receive_with(&self, more: Value) -> Vec<Value> {
         let all = json!({"MaxNumberOfMessages": 10, "MessageSystemAttributeNames": ["All"], "MessageAttributeNames": ["All"]});
         self.ok("ReceiveMessage", merged(all, more))["Messages"].as_array().cloned().unwrap_or_default()
     }
 
     /// Waits for one message.
     #[track_caller]
-    pub(crate) fn one(&self) -> Value {
+    pub fn one(&self) -> Value {
         self.one_with(json!({}))
     }
 
     #[track_caller]
-    pub(crate) fn one_with(&self, more: Value) -> Value {
+    pub fn one_with(&self, more: Value) -> Value {
         self.receive_with(merged(json!({"MaxNumberOfMessages": 1, "WaitTimeSeconds": 20}), more)).pop().expect("a message")
     }
 
-    pub(crate) fn try_delete(&self, message: &Value) -> Answer {
+    pub fn try_delete(&self, message: &Value) -> Answer {
         self.call("DeleteMessage", json!({"ReceiptHandle": message["ReceiptHandle"]}))
     }
 
     #[track_caller]
-    pub(crate) fn delete(&self, message: &Value) {
+    pub fn delete(&self, message: &Value) {
         assert_eq!(result(&self.try_delete(message)), json!({}));
     }
 
-    pub(crate) fn try_hide(&self, message: &Value, seconds: u32) -> Answer {
+    pub fn try_hide(&self, message: &Value, seconds: u32) -> Answer {
         self.call("ChangeMessageVisibility", json!({"ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": seconds}))
     }
 
     #[track_caller]
-    pub(crate) fn hide(&self, message: &Value, seconds: u32) {
+    pub fn hide(&self, message: &Value, seconds: u32) {
         assert_eq!(result(&self.try_hide(message, seconds)), json!({}));
     }
 
     #[track_caller]
-    pub(crate) fn attributes(&self) -> Value {
+    pub fn attributes(&self) -> Value {
         self.ok("GetQueueAttributes", json!({"AttributeNames": ["All"]}))["Attributes"].take()
     }
 
     #[track_caller]
-    pub(crate) fn set(&self, attributes: Value) {
+    pub fn set(&self, attributes: Value) {
         self.ok("SetQueueAttributes", json!({"Attributes": attributes}));
     }
 
     /// The visible, the hidden and the delayed messages.
     #[track_caller]
-    pub(crate) fn counts(&self) -> [u64; 3] {
+    pub fn counts(&self) -> [u64; 3] {
         let attributes = self.attributes();
         let count = |kind| attributes[format!("ApproximateNumberOfMessages{kind}")].as_str().and_then(|count| count.parse().ok());
         ["", "NotVisible", "Delayed"].map(|kind| count(kind).expect("a count"))
     }
 
     /// The attributes of a queue that sends its dead letters here after so many receives.
-    pub(crate) fn as_target(&self, receives: u32) -> Value {
+    pub fn as_target(&self, receives: u32) -> Value {
         json!({"RedrivePolicy": json!({"deadLetterTargetArn": self.arn, "maxReceiveCount": receives}).to_string()})
     }
 }

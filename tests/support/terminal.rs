@@ -14,7 +14,7 @@ use super::child::Finish;
 use super::patience::Patient;
 
 /// What a command shows on a terminal that is so many columns wide, line by line and with its colours, what it says on stderr too.
-pub(crate) fn shown(mut command: Command, columns: u16) -> Vec<String> {
+pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
     let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("the system has terminals left");
     // Some systems cannot do it in the same call.
     fcntl_setfd(&ours, FdFlags::CLOEXEC).expect("it is open");
@@ -44,7 +44,7 @@ fn all_of(terminal: OwnedFd) -> String {
 }
 
 /// A line without its colours.
-pub(crate) fn without_colours(line: &str) -> String {
+pub fn without_colours(line: &str) -> String {
     let mut parts = line.split('\x1b');
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |plain, part| plain + part.split_once('m').map_or("", |(_, rest)| rest))

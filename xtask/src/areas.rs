@@ -5,32 +5,35 @@
 
 use anyhow::Result;
 
-use crate::step::Step;
-use crate::test::Form;
-use crate::{asyncapi, browser, corpus, drivers, go, kubernetes, openapi, pyright, python, python_client, sqs_sdks, typescript};
+use crate::test::Suite;
+use crate::{asyncapi, browser, corpus, drivers, go, kubernetes, openapi, pyright, python, sqs_sdks, typescript};
 
 /// What tests need beside cargo.
 pub(crate) struct Need {
     pub(crate) name: &'static str,
-    /// The first form that has such tests.
-    pub(crate) form: Form,
+    /// The suites whose tests need it.
+    pub(crate) suites: &'static [Suite],
     pub(crate) install: fn() -> Result<()>,
 }
 
-const PYTHON: Need = Need { name: "Python packages", form: Form::Short, install: python::install_for_clients };
-const TYPESCRIPT: Need = Need { name: "TypeScript packages", form: Form::Short, install: typescript::install };
-const BROWSER: Need = Need { name: "browser packages", form: Form::Short, install: browser::install };
-const COMPARISONS: Need = Need { name: "Python packages for comparisons", form: Form::Full, install: python::install_for_comparisons };
-const PROTOVALIDATE: Need = Need { name: "protovalidate", form: Form::Full, install: python::install_protovalidate };
-const WEB_SERVERS: Need = Need { name: "Python web servers", form: Form::Full, install: python::install_web_servers };
-const PYRIGHT: Need = Need { name: "pyright", form: Form::Full, install: pyright::install };
-const CORPUS: Need = Need { name: "corpus", form: Form::Full, install: corpus::run };
-const ASYNCAPI: Need = Need { name: "AsyncAPI packages", form: Form::Full, install: asyncapi::install };
-const OPENAPI: Need = Need { name: "OpenAPI packages", form: Form::Full, install: openapi::install };
-const KUBERNETES: Need = Need { name: "helm and the types of Kubernetes", form: Form::Full, install: kubernetes::install };
-const SQS_SDKS: Need = Need { name: "SDKs for SQS", form: Form::Full, install: sqs_sdks::install };
-const DRIVERS: Need = Need { name: "drivers of PostgreSQL", form: Form::Full, install: drivers::install };
-const TWINE: Need = Need { name: "twine", form: Form::Full, install: python::install_twine };
+const WITH_TOOLCHAINS: &[Suite] = &[Suite::Standard, Suite::Database, Suite::Compat, Suite::Slow, Suite::Release];
+
+pub(crate) const GO: Need = Need { name: "Go modules", suites: WITH_TOOLCHAINS, install: go::download_modules };
+pub(crate) const PYTHON: Need = Need { name: "Python packages", suites: WITH_TOOLCHAINS, install: python::install_for_clients };
+pub(crate) const TYPESCRIPT: Need = Need { name: "TypeScript packages", suites: WITH_TOOLCHAINS, install: typescript::install };
+const BROWSER: Need = Need { name: "browser packages", suites: WITH_TOOLCHAINS, install: browser::install };
+const COMPARISONS: Need =
+    Need { name: "Python packages for comparisons", suites: &[Suite::Slow], install: python::install_for_comparisons };
+const PROTOVALIDATE: Need = Need { name: "protovalidate", suites: &[Suite::Slow], install: python::install_protovalidate };
+const WEB_SERVERS: Need = Need { name: "Python web servers", suites: &[Suite::Slow], install: python::install_web_servers };
+const PYRIGHT: Need = Need { name: "pyright", suites: &[Suite::Slow], install: pyright::install };
+const CORPUS: Need = Need { name: "corpus", suites: &[Suite::Slow], install: corpus::run };
+const ASYNCAPI: Need = Need { name: "AsyncAPI packages", suites: &[Suite::Slow], install: asyncapi::install };
+const OPENAPI: Need = Need { name: "OpenAPI packages", suites: &[Suite::Slow], install: openapi::install };
+const KUBERNETES: Need = Need { name: "helm and the types of Kubernetes", suites: &[Suite::Slow], install: kubernetes::install };
+const SQS_SDKS: Need = Need { name: "SDKs for SQS", suites: &[Suite::Slow], install: sqs_sdks::install };
+const DRIVERS: Need = Need { name: "drivers of PostgreSQL", suites: &[Suite::Database], install: drivers::install };
+const TWINE: Need = Need { name: "twine", suites: &[Suite::Slow], install: python::install_twine };
 
 /// One area.
 pub(crate) struct Area {
@@ -43,11 +46,9 @@ pub(crate) struct Area {
     /// The broker's own test binaries that do.
     pub(crate) broker_tests: &'static [&'static str],
     pub(crate) needs: &'static [Need],
-    /// Tests that other tools run.
-    pub(crate) others: &'static [fn() -> Step],
 }
 
-const NOTHING: Area = Area { name: "", crates: &[], broker_modules: &[], broker_tests: &[], needs: &[], others: &[] };
+const NOTHING: Area = Area { name: "", crates: &[], broker_modules: &[], broker_tests: &[], needs: &[] };
 
 /// All areas.
 pub(crate) const AREAS: &[Area] = &[
@@ -86,8 +87,7 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "clients",
         crates: &["qwerq", "qwerq-macros", "qwerq-suite"],
-        needs: &[PYTHON, WEB_SERVERS, TYPESCRIPT, DRIVERS],
-        others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests],
+        needs: &[GO, PYTHON, WEB_SERVERS, TYPESCRIPT, DRIVERS],
         ..NOTHING
     },
     Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli", "qwerq-demo", "qwerq-outbox"], ..NOTHING },
@@ -102,7 +102,16 @@ pub(crate) const AREAS: &[Area] = &[
     Area { name: "cluster", broker_modules: &["cluster", "runtime"], needs: &[PYTHON, TYPESCRIPT], ..NOTHING },
     Area {
         name: "docs",
-        crates: &["example-orders", "example-pricing", "example-replay", "example-shop-consumer", "example-shop-publisher", "xtask"],
+        crates: &[
+            "example-orders",
+            "example-pricing",
+            "example-replay",
+            "example-shop-consumer",
+            "example-shop-publisher",
+            "qwerq-test-features",
+            "qwerq-test-support",
+            "xtask",
+        ],
         broker_tests: &["layers"],
         needs: &[PYTHON, TYPESCRIPT, BROWSER, DRIVERS, KUBERNETES, TWINE],
         ..NOTHING
@@ -114,6 +123,7 @@ impl Area {
     pub(crate) fn has(&self, package: &str, binary: &str, path: &str) -> bool {
         match (package, binary) {
             ("qwer-q", "qwer_q") => self.name == "cli",
+            ("qwer-q", "smoke") => path.split("::").next().is_some_and(|module| module.trim_start_matches("r#") == self.name),
             ("qwer-q", _) => self.name == binary,
             ("qwerq-broker", "qwerq_broker") => path.split("::").next().is_some_and(|module| self.broker_modules.contains(&module)),
             ("qwerq-broker", _) => self.broker_tests.contains(&binary),
@@ -145,7 +155,14 @@ mod tests {
         let folders = fs::read_dir(root().join("tests")).unwrap().map(|entry| entry.unwrap().path());
         let binaries = folders.filter(|path| path.extension().is_some_and(|extension| extension == "rs") || path.join("main.rs").is_file());
         let binaries: BTreeSet<_> = binaries.map(|path| path.file_name().unwrap().to_string_lossy().into_owned()).collect();
-        assert_eq!(binaries, AREAS.iter().map(|area| area.name.to_owned()).collect());
+        assert_eq!(binaries, AREAS.iter().map(|area| area.name).chain(["smoke"]).map(str::to_owned).collect());
+    }
+
+    #[test]
+    fn every_area_has_smoke_tests() {
+        let main = read("tests/smoke/main.rs").replace("r#", "");
+        let modules = main.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
+        assert_eq!(sorted(modules), sorted(AREAS.iter().map(|area| area.name)));
     }
 
     #[test]

@@ -13,11 +13,11 @@ use crate::{python, typescript};
 const STEPS: [(&str, &[&str]); 7] = [
     ("the protocol", &["--test", "protocol"]),
     ("the protocol for clients", &["--lib", "--test", "codegen", "--", "runtimes_wire"]),
-    ("what the compiler makes", &["--lib", "--test", "codegen", "--", "current", "snapshot"]),
+    ("what the compiler makes", &["--lib", "--test", "codegen", "--test", "codegen_toolchains", "--", "current", "snapshot"]),
     ("the reference of the command line", &["--lib", "--", "commands::tests::"]),
     ("the table of rights", &["--test", "http", "rights::every_request"]),
     ("examples", &["--test", "gen", "committed::"]),
-    ("what the compiler of Rust says", &["--test", "client", "ui::"]),
+    ("what the compiler of Rust says", &["--test", "client_cargo", "ui::"]),
 ];
 
 /// Rewrites every committed expectation.

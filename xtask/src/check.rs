@@ -3,14 +3,14 @@
 use anyhow::Result;
 
 use crate::step::{Step, run_all};
-use crate::{go, pyright, python, python_client};
+use crate::{go, pyright, python, python_client, typescript};
 
 /// Runs every check, also after one has failed.
 ///
 /// # Errors
 /// Names the checks that failed.
 pub(crate) fn run() -> Result<()> {
-    if let Err(error) = python::install_for_checks().and_then(|()| pyright::install()) {
+    if let Err(error) = python::install_for_checks().and_then(|()| pyright::install()).and_then(|()| typescript::install_for_checks()) {
         // The step that needs it says so again, and fails in CI; the others run.
         eprintln!("xtask: {error:#}");
     }
@@ -18,6 +18,8 @@ pub(crate) fn run() -> Result<()> {
     let mut steps = vec![
         Step::cargo("format", &["fmt", "--all", "--check"]),
         Step::cargo("lints", &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
+        // `--all-targets` leaves out targets with `test = false`.
+        Step::cargo("lints of the slow tests", &["clippy", "--workspace", "--test", "*", "--", "-D", "warnings"]),
         go::vet(),
         go::vet_otel(),
         go::lint_workflows("workflows", &[]),
@@ -27,5 +29,6 @@ pub(crate) fn run() -> Result<()> {
     ];
     steps.extend(python_client::checks());
     steps.extend(python_client::example_checks());
+    steps.extend(typescript::checks()?);
     run_all(steps)
 }

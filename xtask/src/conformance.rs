@@ -40,7 +40,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         return suite(&mut Tally::default());
     };
     python::install_protovalidate()?;
-    let step = cargo_test("verdicts of protovalidate", &["--test", "contract_rules", "--", "--nocapture", "value_rules::python::"]);
+    let step = cargo_test("verdicts of protovalidate", &["--test", "contract_oracles", "--", "--nocapture", "value_rules::"]);
     run_all(vec![step.env("QWERQ_RULES_MESSAGES", messages.to_string()).env("QWERQ_RULES_SEED", args.seed.to_string())])
 }
 

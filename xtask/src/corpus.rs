@@ -96,7 +96,7 @@ pub(crate) fn run_task(args: &Args) -> Result<()> {
         return Ok(());
     }
     // Thousands of files need an optimised compiler.
-    let text = ["--release", "--test", "codegen", "--", "--nocapture", "--test-threads", "1", "corpus::"];
+    let text = ["--release", "--test", "codegen_toolchains", "--", "--nocapture", "--test-threads", "1", "corpus::"];
     let broker = ["--release", "--test", "contracts", "--", "--nocapture", "corpus::"];
     run_all(vec![
         cargo_test("text and compilers on all of the corpus", &text).env("QWERQ_CORPUS", "full"),

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::simulate::OPTIMISED_CORE;
+use crate::source_copy::copy_sources;
 use crate::step::{Outcome, Step, root, target_dir};
 
 /// A planted fault.
@@ -101,7 +103,7 @@ fn apply(fault: &Fault, copy: &Path, how: &[&str]) -> Result<()> {
 fn is_noticed(fault: &Fault, copy: &Path) -> Result<bool> {
     let build = target_dir().join("faults").join("build");
     let test = |name, more: &[&str]| {
-        let arguments = ["test"].into_iter().chain(fault.caught_by.iter().map(String::as_str));
+        let arguments = ["test", OPTIMISED_CORE].into_iter().chain(fault.caught_by.iter().map(String::as_str));
         let arguments: Vec<_> = arguments.chain(more.iter().copied()).collect();
         // One folder for all faults, so that dependencies are built once; not the workspace's own, where cargo would take
         // what it built from a copy for what it builds from the sources.
@@ -110,33 +112,6 @@ fn is_noticed(fault: &Fault, copy: &Path) -> Result<bool> {
     };
     ensure!(test("build", &["--no-run"]).run()? == Outcome::Passed, "{} does not compile", fault.name);
     Ok(test("test that must fail", &[]).run()? == Outcome::Failed)
-}
-
-/// Copies what cargo needs, over whatever an earlier run left.
-fn copy_sources(copy: &Path) -> Result<()> {
-    if copy.exists() {
-        fs::remove_dir_all(copy)?;
-    }
-    copy_folder(root(), copy)
-}
-
-fn copy_folder(from: &Path, to: &Path) -> Result<()> {
-    const LEFT_OUT: [&str; 3] = [".git", "node_modules", "target"];
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
-        if LEFT_OUT.iter().any(|left_out| name == *left_out) {
-            continue;
-        }
-        let (from, to) = (entry.path(), to.join(name));
-        if kind.is_dir() {
-            copy_folder(&from, &to)?;
-        } else if kind.is_file() {
-            fs::copy(&from, &to)?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

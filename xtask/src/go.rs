@@ -1,12 +1,24 @@
 //! The Go client's runtime and its hooks for OpenTelemetry, Go modules with tests of their own, and a tool that comes as a Go module.
 
-use crate::step::{Step, root};
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::step::{Step, output_of, root};
 
 /// Where the client is.
 pub(crate) const RUNTIME: &str = "sdk-templates/go/runtime";
 
 /// Where its hooks for OpenTelemetry are.
 pub(crate) const OTEL: &str = "sdk-templates/go/otel";
+
+/// Downloads the modules that the client and the hooks require.
+///
+/// # Errors
+/// When Go is not installed, or cannot reach its module proxy.
+pub(crate) fn download_modules() -> Result<()> {
+    output_of(Command::new("go").args(["mod", "download"]).current_dir(root().join(OTEL))).map(drop)
+}
 
 /// What Go itself finds wrong with the client.
 pub(crate) fn vet() -> Step {
@@ -16,16 +28,6 @@ pub(crate) fn vet() -> Step {
 /// What Go itself finds wrong with the hooks.
 pub(crate) fn vet_otel() -> Step {
     Step::new("go vet of the hooks", "go", &["vet", "./..."]).directory(&root().join(OTEL))
-}
-
-/// The client's tests. Data races are what they are about, hence `-race`; `-v` has each test counted.
-pub(crate) fn tests() -> Step {
-    Step::new("go client", "go", &["test", "-race", "-v", "./..."]).directory(&root().join(RUNTIME))
-}
-
-/// The tests of the hooks.
-pub(crate) fn otel_tests() -> Step {
-    Step::new("go hooks", "go", &["test", "-race", "-v", "./..."]).directory(&root().join(OTEL))
 }
 
 /// What `actionlint` finds wrong with the workflows that GitHub runs, by itself: not every machine has the tools that it would call.

@@ -9,8 +9,10 @@ mod bless;
 mod book;
 mod browser;
 #[path = "../../tests/support/cargo.rs"]
+#[expect(unreachable_pub, reason = "the file is also a module of the test support crate")]
 mod cargo;
 mod check;
+mod clients;
 mod conformance;
 mod corpus;
 mod crashes;
@@ -20,6 +22,7 @@ mod fuzz;
 mod go;
 mod image;
 mod kubernetes;
+mod last_release;
 mod npm;
 mod older;
 mod openapi;
@@ -30,6 +33,7 @@ mod python_client;
 mod release;
 mod simulate;
 mod soak;
+mod source_copy;
 mod sqs_sdks;
 mod step;
 mod takeover;
@@ -54,7 +58,7 @@ struct Cli {
 enum Task {
     /// Formatting, lints and dependencies, warnings refused.
     Check,
-    /// The tests of all rules of the product, or those of one area; with --full also the slow ones.
+    /// Runs the tests in all four languages, or those of one area; with --full also the slow ones.
     Test(test::Args),
     /// Rewrites the committed files that tests compare with (golden output, snapshots).
     Bless,

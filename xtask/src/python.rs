@@ -30,7 +30,7 @@ const CLIENTS: &[&str] = &[
 /// `buf` (compatibility, editions), protoc, and schemathesis (REST).
 const COMPARISONS: &[&str] = &["buf-bin==1.75.0", "grpcio-tools==1.85.1", "schemathesis==4.32.5"];
 
-/// The web servers and the framework in which the full form runs the client.
+/// The web servers and the framework in which the suite `slow` runs the client.
 const WEB_SERVERS: &[&str] = &["django==5.2.20", "gevent==26.9.0", "gunicorn==27.0.1", "packaging==26.4", "uvicorn==0.58.0"];
 
 /// What packs the binary as a wheel.
@@ -68,7 +68,7 @@ pub(crate) fn tool(name: &str) -> PathBuf {
     target_dir().join("python/bin").join(name)
 }
 
-/// Installs what the short form of the tests needs. Without Python it says so and installs nothing; in CI that is an error.
+/// Installs what the client tests need. Without Python it says so and installs nothing; in CI that is an error.
 ///
 /// # Errors
 /// When a package cannot be installed.
@@ -91,7 +91,7 @@ pub(crate) fn install_web_servers() -> Result<()> {
     install("web-servers", WEB_SERVERS)
 }
 
-/// The same for the full form.
+/// The same for comparisons with other tools.
 pub(crate) fn install_for_comparisons() -> Result<()> {
     let pinned = fs::read_to_string(root().join(REQUIREMENTS)).context(REQUIREMENTS)?;
     let packages: Vec<&str> = pinned.lines().filter(|line| !line.starts_with('#')).chain(COMPARISONS.iter().copied()).collect();

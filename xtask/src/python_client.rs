@@ -1,10 +1,10 @@
-//! The Python client's runtime: its tests, its types and its lints, by the tools that `python` installs.
+//! The Python client's runtime: its types and its lints, by the tools that `python` installs.
 
 use crate::python::tool;
 use crate::step::{Step, root};
 
 /// Where it is.
-const RUNTIME: &str = "sdk-templates/python/runtime";
+pub(crate) const RUNTIME: &str = "sdk-templates/python/runtime";
 
 fn step(name: &'static str, program: &str, arguments: &[&str]) -> Step {
     Step::new(name, &tool(program).to_string_lossy(), arguments).directory(&root().join(RUNTIME))
@@ -24,9 +24,4 @@ pub(crate) fn checks() -> [Step; 4] {
 pub(crate) fn example_checks() -> [Step; 2] {
     [step("shop format", "ruff", &["format", "--check"]), step("shop lints", "ruff", &["check"])]
         .map(|step| step.directory(&root().join("examples/shop/mailer")))
-}
-
-/// Its tests.
-pub(crate) fn tests() -> Step {
-    step("python client", "pytest", &["--quiet"])
 }

@@ -1,8 +1,9 @@
 //! `cargo xtask simulate`: a seeded simulation by itself, of the core or of a whole cluster, with many seeds, or one seed with its steps printed.
 //!
-//! The short form of the tests has fixed seeds. Longer runs begin at a seed that comes from the commit, so each commit tries new ones. What a
+//! `cargo xtask test` has fixed seeds. Longer runs begin at a seed that comes from the commit, so each commit tries new ones. What a
 //! seed does is in docs/testing.md.
 
+use std::ops::Range;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -27,17 +28,23 @@ pub(crate) struct Args {
     first_seed: Option<u64>,
 }
 
-/// The simulations that the full form of the tests runs again, and with how many new seeds.
-pub(crate) const NEW_SEEDS: [(&str, u64); 2] = [
-    ("simulation::the_core_keeps_its_promises_through_any_crash", 3_000),
-    ("qwerq_broker::cluster::simulation::tests::a_cluster_keeps_its_promises_through_anything", 20),
-];
+/// The simulations that the suite `slow` runs again, and with how many new seeds.
+pub(crate) const NEW_SEEDS: [(&str, u64); 2] = [("simulation::the_core_keeps_its_promises_through_any_crash", 3_000), (CLUSTER_TEST, 20)];
+
+/// The name of the cluster's simulation.
+pub(crate) const CLUSTER_TEST: &str = "qwerq_broker::cluster::simulation::tests::a_cluster_keeps_its_promises_through_anything";
+
+/// Its seeds in the suite `standard`. Plain `cargo test` runs the ones before them.
+pub(crate) const STANDARD_CLUSTER_SEEDS: Range<u64> = 4..40;
+
+/// A cargo argument that optimises the core. Its simulation needs that, but all other tests would only compile more slowly.
+pub(crate) const OPTIMISED_CORE: &str = "--config=profile.dev.package.qwerq-core.opt-level=1";
 
 /// So many of the cluster's that everything happens that may.
 const CLUSTER_SEEDS: u64 = 500;
 
 /// Arguments of cargo for a long run of the cluster's. The build takes longer, each seed takes less, and debug assertions stay on.
-const OPTIMISED: &[&str] = &["--config", "profile.dev.package.qwerq-broker.opt-level=2"];
+const OPTIMISED: &[&str] = &[OPTIMISED_CORE, "--config", "profile.dev.package.qwerq-broker.opt-level=2"];
 
 /// Runs the simulation.
 ///
@@ -45,7 +52,7 @@ const OPTIMISED: &[&str] = &["--config", "profile.dev.package.qwerq-broker.opt-l
 /// When a seed breaks a rule; the output says which.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let (arguments, seeds) = match args.cluster {
-        false => (&["--test", "simulation", "--", "--nocapture"][..], args.seeds),
+        false => (&[OPTIMISED_CORE, "--test", "simulation", "--", "--nocapture"][..], args.seeds),
         true => (&["--lib", "cluster::simulation::tests::a_cluster", "--", "--nocapture"][..], Some(args.seeds.unwrap_or(CLUSTER_SEEDS))),
     };
     let is_long = args.cluster && args.seed.is_none() && seeds >= Some(CLUSTER_SEEDS);
@@ -62,7 +69,13 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Has the step of a simulation try so many seeds from that of the commit on.
 pub(crate) fn with_new_seeds(step: Step, seeds: u64) -> Step {
-    step.env("QWERQ_SIM_FIRST_SEED", seed_of_commit().to_string()).env("QWERQ_SIM_SEEDS", seeds.to_string())
+    let first = seed_of_commit();
+    with_seeds(step, first..first + seeds)
+}
+
+/// Sets the seeds that the step of a simulation tries.
+pub(crate) fn with_seeds(step: Step, seeds: Range<u64>) -> Step {
+    step.env("QWERQ_SIM_FIRST_SEED", seeds.start.to_string()).env("QWERQ_SIM_SEEDS", (seeds.end - seeds.start).to_string())
 }
 
 /// The first 32 bits of the commit's hash; 0 outside of a repository.

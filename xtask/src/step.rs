@@ -58,6 +58,8 @@ pub(crate) struct Step {
     name: String,
     tool: String,
     command: Command,
+    /// Why the step cannot run although its tool may be installed.
+    blocker: Option<String>,
 }
 
 impl Step {
@@ -68,7 +70,7 @@ impl Step {
 
     fn of(name: &str, mut command: Command, arguments: &[&str]) -> Step {
         command.args(arguments).current_dir(root()).stdin(Stdio::null());
-        Step { name: name.to_owned(), tool: command.get_program().to_string_lossy().into_owned(), command }
+        Step { name: name.to_owned(), tool: command.get_program().to_string_lossy().into_owned(), command, blocker: None }
     }
 
     /// `cargo` with `arguments`; in CI with `--locked`.
@@ -80,6 +82,24 @@ impl Step {
         }
         step.command.args(rest);
         step
+    }
+
+    /// Appends arguments to the command.
+    pub(crate) fn args(mut self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Step {
+        self.command.args(arguments);
+        self
+    }
+
+    /// Appends a suffix to the step's name, to tell it from another run of the same command.
+    pub(crate) fn variant(mut self, suffix: &str) -> Step {
+        self.name += suffix;
+        self
+    }
+
+    /// With a reason, treats the step as if its tool were missing.
+    pub(crate) fn blocked_by(mut self, reason: Option<String>) -> Step {
+        self.blocker = reason;
+        self
     }
 
     /// Sets an environment variable of the command.
@@ -175,7 +195,8 @@ impl Step {
     /// How the step ends if its tool is not installed, and why.
     fn missing_tool(&self) -> Option<(Outcome, String)> {
         let outcome = if in_ci() { Outcome::Failed } else { Outcome::Skipped };
-        (!is_installed(&self.tool)).then(|| (outcome, format!("`{}` is not installed", self.tool)))
+        let not_installed = || (!is_installed(&self.tool)).then(|| format!("`{}` is not installed", self.tool));
+        self.blocker.clone().or_else(not_installed).map(|reason| (outcome, reason))
     }
 }
 
@@ -263,7 +284,7 @@ mod tests {
             let text = std::fs::read_to_string(&source).unwrap();
             for behind in text.split("\"--test\",").skip(1) {
                 let Some((name, _)) = behind.trim_start().strip_prefix('"').and_then(|name| name.split_once('"')) else { continue };
-                assert!(tests.contains(&name), "{}: no test is called {name:?}", source.display());
+                assert!(name == "*" || tests.contains(&name), "{}: no test is called {name:?}", source.display());
                 named += 1;
             }
         }

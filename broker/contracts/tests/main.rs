@@ -2,7 +2,6 @@
 //!
 //! `validation_allocations.rs` replaces the allocator, so it is a test binary of its own.
 
-mod buf;
 mod compatibility;
 mod expressions;
 mod json;
@@ -11,8 +10,7 @@ mod registration;
 mod validation;
 mod value_rules;
 
-mod compile;
-#[path = "../../../tests/support/report.rs"]
-mod report;
-#[path = "../../tests/journal/rng.rs"]
-mod rng;
+mod support;
+
+use qwerq_test_support::{report, rng};
+use support::compile;

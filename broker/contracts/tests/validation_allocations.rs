@@ -1,6 +1,7 @@
 //! A valid payload is judged without an allocation, strict or not: also with standard rules, and by a filter of comparisons.
 
 #[expect(dead_code, reason = "the other tests use the rest")]
+#[path = "support/compile.rs"]
 mod compile;
 
 use std::{

@@ -8,8 +8,7 @@ mod disk;
 mod read_only;
 mod reserve;
 #[cfg(test)]
-#[path = "../../tests/journal/rng.rs"]
-pub(crate) mod rng;
+pub(crate) use qwerq_test_support::rng;
 #[cfg(test)]
 #[expect(dead_code, reason = "the journal's tests use all of it")]
 #[path = "../../tests/journal/sim.rs"]

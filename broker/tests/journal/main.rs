@@ -10,6 +10,7 @@ mod model;
 #[cfg(test)]
 mod recovery;
 #[cfg(test)]
-mod rng;
 #[cfg(test)]
 mod sim;
+
+use qwerq_test_support::rng;

@@ -30,7 +30,7 @@ pub(crate) fn node_modules() -> Option<PathBuf> {
     if modules.join("@bufbuild/protoc-gen-es").is_dir() {
         return Some(modules.canonicalize().expect("it is there"));
     }
-    super::report::skipped(&format!("protoc-gen-es and tsc are not installed: run `npm ci` in {}", runtime.display()));
+    qwerq_test_support::report::skipped(&format!("protoc-gen-es and tsc are not installed: run `npm ci` in {}", runtime.display()));
     None
 }
 
@@ -140,4 +140,9 @@ pub(crate) fn compile(modules: &Path, project: &Path, settings: &str) -> Result<
     tsc.arg("--max-old-space-size=12288").arg(modules.join("typescript/bin/tsc")).arg("--project").arg(project);
     let output = tsc.output().expect("node runs");
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stdout).into_owned()) }
+}
+
+/// The request for a golden case, with default options.
+pub(crate) fn case_request(case: &Path) -> Request {
+    Request { language: Language::TypeScript(TypeScriptOptions::default()), ..super::request(&case.join("in")) }
 }

@@ -23,6 +23,7 @@ use qwerq_codegen::{
 };
 use qwerq_contracts::descriptor_pool;
 use qwerq_contracts::editions::{FileFeatures, Syntax};
+use qwerq_test_support::go;
 
 use super::plugin::{self, PluginRequest, RawFiles};
 
@@ -36,15 +37,6 @@ pub(crate) fn language() -> Language {
 /// The folder of the runtime, a Go module.
 pub(crate) fn runtime() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates/go/runtime")
-}
-
-/// Whether there is no Go; said so.
-pub(crate) fn is_missing() -> bool {
-    let missing = Command::new("go").arg("version").output().is_err();
-    if missing {
-        super::report::skipped("`go` is not installed");
-    }
-    missing
 }
 
 /// The version that the runtime's go.mod pins.
@@ -227,7 +219,7 @@ pub(crate) fn make_module(folder: &Path) {
 
 /// A tool of Go in a folder: what it says, as an error when it fails.
 pub(crate) fn run(folder: &Path, program: &str, arguments: &[&str]) -> Result<String, String> {
-    let output = Command::new(program).args(arguments).current_dir(folder).env("GOFLAGS", "-mod=mod").output().expect("Go's tools start");
+    let output = Command::new(program).args(arguments).current_dir(folder).env("GOFLAGS", go::FLAGS).output().expect("Go's tools start");
     let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     if output.status.success() { Ok(text) } else { Err(format!("{program} {arguments:?}:\n{text}")) }
 }

@@ -1,17 +1,13 @@
 //! What the tests of whole outputs share: the golden cases, and a run from a folder to files in memory.
 
+#![allow(dead_code, reason = "each of the two test targets uses a part of this module")]
+
 pub(crate) mod batch;
-#[path = "../../../tests/support/cargo.rs"]
-pub(crate) mod cargo;
-#[path = "../../../tests/support/corpus.rs"]
-pub(crate) mod corpus;
 pub(crate) mod es;
 pub(crate) mod gen_go;
 pub(crate) mod own_names;
 pub(crate) mod plugin;
 pub(crate) mod python;
-#[path = "../../../tests/support/report.rs"]
-pub(crate) mod report;
 pub(crate) mod short_descriptor;
 pub(crate) mod words;
 
@@ -48,4 +44,10 @@ pub(crate) fn request_in(language: Language, folder: &Path) -> Request {
 /// What a folder gives.
 pub(crate) fn emit(folder: &Path) -> Output {
     generate(&request(folder)).unwrap_or_else(|diagnostics| panic!("{diagnostics}"))
+}
+
+/// The input folders of the golden cases, and the one with the corner cases of Go.
+pub(crate) fn folders() -> Vec<PathBuf> {
+    let go = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/go/in");
+    cases().into_iter().map(|case| case.join("in")).chain([go]).collect()
 }

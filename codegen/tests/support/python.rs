@@ -9,9 +9,10 @@ use std::{
     process::{Command, Stdio},
 };
 
+use qwerq_codegen::contract::{Language, Request, Runtime};
+use qwerq_codegen::generate;
 use qwerq_codegen::output::Output;
-
-use super::report;
+use qwerq_test_support::report;
 
 /// The folder that outputs are written to, which is the name of the package.
 const PACKAGE: &str = "queues";
@@ -39,6 +40,14 @@ pub(crate) fn pyright() -> Option<PathBuf> {
     }
     report::skipped(&format!("pyright is not installed: run `npm ci` in {}", tools.display()));
     None
+}
+
+pub(crate) fn request(folder: &Path) -> Request {
+    super::request_in(Language::Python(Runtime::Copy), folder)
+}
+
+pub(crate) fn emit(folder: &Path) -> Output {
+    generate(&request(folder)).unwrap_or_else(|diagnostics| panic!("{diagnostics}"))
 }
 
 /// Writes an output as the package `queues` of a folder.

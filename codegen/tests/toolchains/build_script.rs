@@ -1,6 +1,6 @@
 //! A crate whose build.rs calls the compiler, as docs/codegen.md shows it: cargo builds it, leaves it alone, and says where a schema is wrong.
 
-use crate::support::cargo;
+use qwerq_test_support::cargo;
 
 use std::{fs, path::Path, process::Output, time::SystemTime};
 

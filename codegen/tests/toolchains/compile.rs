@@ -1,6 +1,6 @@
 //! The golden trees compile as modules of somebody's crate that denies every lint, against the real runtime.
 
-use crate::support::cargo;
+use qwerq_test_support::cargo;
 
 use std::{collections::BTreeMap, fmt::Write as _, fs, path::Path, process::Output};
 

@@ -4,8 +4,8 @@
 //! The files are those of `cargo xtask corpus`: a sample in which every folder has its turn, and every file that has ever failed
 //! (tests/data/corpus-failed.txt); with QWERQ_CORPUS=full all of them. Each plugin runs once on as many files as may stand in one program.
 
-use crate::support::cargo;
-use crate::support::corpus;
+use qwerq_test_support::cargo;
+use qwerq_test_support::{corpus, go};
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +16,6 @@ use std::{
     sync::OnceLock,
 };
 
-use crate::support::report::say;
 use crate::support::{
     batch::{Batch, Compiler, Root},
     es, gen_go, python,
@@ -27,6 +26,7 @@ use qwerq_codegen::{
     generate,
     output::Output,
 };
+use qwerq_test_support::report::say;
 
 /// Decides which files are taken.
 const SEED: u64 = 7;
@@ -67,7 +67,8 @@ impl Sample {
                 break;
             }
         }
-        let failed = include_str!("../../tests/data/corpus-failed.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let failed =
+            include_str!("../../../tests/data/corpus-failed.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         for failed in failed {
             let package = packages.iter().find(|package| failed.starts_with(package.name)).expect("a file of a package");
             wanted.push((corpus::folder().join(failed), &package.includes));
@@ -250,7 +251,7 @@ fn typescript_compiles_at_its_strictest() {
 
 #[test]
 fn go_has_the_text_of_protoc_gen_go() {
-    if gen_go::is_missing() {
+    if go::is_missing() {
         return;
     }
     let Some(sample) = sample() else { return };
@@ -272,7 +273,7 @@ fn changed_code(diff: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn gofmt_leaves_go_as_it_is_and_go_vet_finds_nothing() {
-    if gen_go::is_missing() {
+    if go::is_missing() {
         return;
     }
     let Some(sample) = sample() else { return };
@@ -402,7 +403,7 @@ impl Emitted {
 
 #[test]
 fn mypy_and_pyright_accept_python_in_strict_mode() {
-    let (Some(interpreter), Some(pyright)) = (crate::support::report::python_with_protoc(), python::pyright()) else { return };
+    let (Some(interpreter), Some(pyright)) = (qwerq_test_support::report::python_with_protoc(), python::pyright()) else { return };
     let Some(sample) = sample() else { return };
     let project = tempfile::tempdir().expect("a temporary directory");
     let (mut files, emitted) = (0, Emitted::python(sample));
@@ -417,7 +418,7 @@ fn mypy_and_pyright_accept_python_in_strict_mode() {
 /// protoc makes the modules from the texts, with the includes of each package.
 #[test]
 fn python_has_the_names_and_descriptors_of_protoc() {
-    let Some(interpreter) = crate::support::report::python_with_protoc() else { return };
+    let Some(interpreter) = qwerq_test_support::report::python_with_protoc() else { return };
     let (Some(sample), Some(packages)) = (sample(), corpus::packages()) else { return };
     let emitted = Emitted::python(sample);
     let (mut compared, mut differing) = (0, Vec::new());

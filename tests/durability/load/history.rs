@@ -10,8 +10,8 @@ use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{Opcode, wire};
 
 use super::payload::{number, payload};
-use crate::rng::Rng;
 use crate::support::raw::Raw;
+use crate::support::rng::Rng;
 
 /// Requests that wait for their answers.
 const UNANSWERED: usize = 32;

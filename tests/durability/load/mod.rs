@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) use history::{Contents, History};
 use orders::Orders;
 
-use crate::rng::Rng;
 use crate::support::broker::Broker;
 use crate::support::patience::{Wait, give_up};
 use crate::support::raw::Raw;
+use crate::support::rng::Rng;
 
 /// Answers after which the broker dies at the latest.
 const ANSWERS_MAX: usize = 1_500;

@@ -10,8 +10,8 @@ use prost::Message as _;
 use qwerq_proto::{Opcode, wire};
 
 use super::payload::{number, payload};
-use crate::rng::Rng;
 use crate::support::raw::Raw;
+use crate::support::rng::Rng;
 
 const GROUPS: [&str; 2] = ["billing", "shipping"];
 /// Ordering keys; the first one is none.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 
 /// Client and number, in bytes.
 const HEAD: usize = 16;

@@ -3,11 +3,11 @@
 use qwerq_proto::queue_option::{QueueOption, Scope, ValueKind};
 
 use super::{apply, command, ends, export_and_compare, setup, trail};
-use crate::rng::Rng;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr};
 use crate::support::project::Project;
+use crate::support::rng::Rng;
 
 /// Draws the lines of a file.
 struct Writer {

@@ -5,6 +5,7 @@
 
 mod brokers;
 #[path = "../../../tests/support/cargo.rs"]
+#[expect(unreachable_pub, reason = "the file is also a module of the test support crate")]
 mod cargo;
 mod chart;
 mod jobs;

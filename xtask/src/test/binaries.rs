@@ -21,6 +21,8 @@ pub(super) struct Binary {
     pub(super) package: String,
     /// The name of its target: `delivery`, or `qwerq_broker` for the unit tests of that crate.
     pub(super) name: String,
+    /// Whether plain `cargo test` runs it.
+    pub(super) runs_by_default: bool,
     executable: PathBuf,
     /// The folder of its package.
     folder: PathBuf,
@@ -67,6 +69,8 @@ struct Artifact {
 struct Target {
     name: String,
     src_path: PathBuf,
+    /// The `test` key of the target in its manifest.
+    test: bool,
 }
 
 #[derive(Deserialize)]
@@ -74,23 +78,31 @@ struct Profile {
     test: bool,
 }
 
-/// Builds the targets that these arguments of cargo choose, and lists their tests. The binaries take turns in the list. So tests that
-/// wait run beside tests that compute, and no long test begins last.
+/// Builds the targets that each list of cargo arguments selects, and lists their tests. If two lists select a target, the first build is used.
+///
+/// The binaries take turns in the result, so that tests that wait run beside tests that compute, and no long test begins last.
 ///
 /// # Errors
 /// When the build fails, a test binary has no tests, or a file has tests that no binary runs.
-pub(super) fn build(targets: &[&str]) -> Result<Vec<Test>> {
-    let arguments = [&["build", "--workspace", "--message-format", "json-render-diagnostics"], targets].concat();
-    let messages = Step::cargo("build", &arguments).stdout()?;
+pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
+    let mut messages = String::new();
+    for targets in selections {
+        let arguments = [&["build", "--workspace", "--message-format", "json-render-diagnostics"], *targets].concat();
+        messages += &Step::cargo("build", &arguments).stdout()?;
+    }
     let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
     let mut artifacts: Vec<Artifact> = artifacts.filter(|artifact| artifact.profile.test).collect();
     artifacts.sort_by_key(|artifact| artifact.target.src_path.clone());
+    artifacts.dedup_by_key(|artifact| artifact.target.src_path.clone());
+
     let libraries = libraries()?;
+    let default_members = default_members()?;
     let (mut tests, mut roots) = (Vec::new(), Vec::new());
     for Artifact { package_id, manifest_path, target, executable, .. } in artifacts {
         let folder = manifest_path.parent().context("a manifest is in a folder")?.to_owned();
         let package = package_name(&package_id).to_owned();
-        let binary = Arc::new(Binary { package, name: target.name, executable, folder, libraries: libraries.clone() });
+        let runs_by_default = target.test && default_members.contains(&package_id);
+        let binary = Arc::new(Binary { package, name: target.name, runs_by_default, executable, folder, libraries: libraries.clone() });
         let listed = binary.step(&binary.name, &["--list", "--format", "terse"]).stdout()?;
         let paths: Vec<String> = listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect();
         ensure!(!paths.is_empty(), "{} has no tests: add one, or set `test = false` for its target", target.src_path.display());
@@ -100,6 +112,13 @@ pub(super) fn build(targets: &[&str]) -> Result<Vec<Test>> {
     sources::check(&roots)?;
     tests.sort_by_key(|(place, _)| *place);
     Ok(tests.into_iter().map(|(_, test)| test).collect())
+}
+
+/// The package IDs of the workspace's `default-members`.
+fn default_members() -> Result<Vec<String>> {
+    let metadata = Step::cargo("metadata", &["metadata", "--no-deps", "--format-version", "1"]).stdout()?;
+    let mut metadata: serde_json::Value = serde_json::from_str(&metadata)?;
+    Ok(serde_json::from_value(metadata["workspace_default_members"].take())?)
 }
 
 /// The name in `path+file:///broker#qwerq-broker@0.1.0`. Cargo leaves it out if the folder has that name: `path+file:///xtask#0.1.0`.
@@ -117,7 +136,21 @@ fn libraries() -> Result<OsString> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    #[test]
+    fn cargo_run_enables_the_features_that_the_tests_need() {
+        let features = |arguments: &[&str]| -> BTreeSet<String> {
+            let tree = Step::cargo("tree", &["tree", "--prefix", "none", "--format", "{p} {f}"]).args(arguments).stdout().unwrap();
+            tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+        };
+        let for_run = features(&["--edges", "normal,build"]);
+        let for_tests = features(&["--workspace"]);
+        let rebuilt: Vec<_> = for_run.difference(&for_tests).collect();
+        assert!(rebuilt.is_empty(), "tests enable further features of {rebuilt:?}; add them to tests/features/Cargo.toml");
+    }
 
     #[test]
     fn a_package_has_its_name_in_both_forms_of_its_id() {

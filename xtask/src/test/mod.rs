@@ -1,12 +1,12 @@
-//! `cargo xtask test`: builds the workspace once, runs the tests of a form, and ends with one line `N passed, N failed, N skipped`.
+//! `cargo xtask test`: builds the workspace once, runs the chosen suites, and ends with one line `N passed, N failed, N skipped`.
 //!
-//! [`binaries`] builds and lists the tests, [`forms`] and [`crate::areas`] choose among them, [`pool`] runs them, and [`report`] sums up.
+//! [`binaries`] builds and lists the tests, [`suites`] and [`crate::areas`] choose among them, [`pool`] runs them, and [`report`] sums up.
 
 mod binaries;
-mod forms;
 mod pool;
 mod report;
 mod sources;
+mod suites;
 
 use std::path::Path;
 use std::thread;
@@ -15,14 +15,15 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use clap::builder::PossibleValuesParser;
 
-use crate::areas::{AREAS, Area};
-use crate::step::{Outcome, Ran, Step, target_dir};
+use crate::areas::{AREAS, Area, Need};
+use crate::clients::OTHER_LANGUAGES;
+use crate::step::{Outcome, Ran, Step, in_ci, root, target_dir};
 use crate::tally::Tally;
-use crate::{conformance, image, release, simulate};
+use crate::{conformance, image, last_release, release, simulate};
 use binaries::Test;
-pub(crate) use forms::Form;
-use forms::Slow;
 use report::Report;
+use suites::Slow;
+pub(crate) use suites::Suite;
 
 /// The areas whose brokers commit in each way. Left alone, a broker chooses by the speed of its disk.
 const AREAS_IN_EACH_MODE: [&str; 2] = ["delivery", "durability"];
@@ -38,24 +39,17 @@ pub(crate) struct Args {
     area: Option<String>,
     /// Only the Rust tests of that area with this text in their name.
     filter: Option<String>,
-    /// Adds the slow tests: load and memory, packages and image, the corpus, comparisons with other tools.
+    /// Runs all suites, instead of `quick` and `standard`.
     #[arg(long)]
     full: bool,
-    /// Runs only the tests that --full adds and that need no release build.
-    #[arg(long, conflicts_with = "full")]
-    slow: bool,
-    /// Runs only the tests that need a release build: load and memory, packages and image.
-    #[arg(long, conflicts_with = "full")]
-    release: bool,
+    /// Runs these suites, separated by commas.
+    #[arg(long, value_name = "SUITES", value_delimiter = ',', default_value = "quick,standard", conflicts_with = "full")]
+    only: Vec<Suite>,
 }
 
 impl Args {
-    fn has(&self, form: Form) -> bool {
-        match form {
-            Form::Short => !self.slow && !self.release,
-            Form::Full => self.full || self.slow,
-            Form::Release => self.full || self.release,
-        }
+    fn has(&self, suite: Suite) -> bool {
+        self.full || self.only.contains(&suite)
     }
 
     fn areas(&self) -> impl Iterator<Item = &'static Area> {
@@ -79,20 +73,35 @@ impl Args {
 /// When the build or a test fails.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let mut report = Report::new();
-    let tests = build_and_install(args, &mut report)?;
-    forms::check(&tests)?;
+    let (tests, unavailable) = build_and_install(args, &mut report)?;
+    suites::check(&tests)?;
     let tests: Vec<&Test> = tests.iter().filter(|test| args.wants(test)).collect();
-    if args.has(Form::Short) {
-        pool::run(short_steps(args, &tests), &mut report);
+
+    // Long steps come first, so that no core is idle at the end.
+    let mut steps = client_steps(args, &unavailable, &mut report);
+    if args.has(Suite::Compat) {
+        steps.extend(upgrade_steps(&tests, &mut report));
     }
-    if args.has(Form::Full) {
+    if args.has(Suite::Standard) {
+        let cluster = tests.iter().filter(|test| test.name() == simulate::CLUSTER_TEST);
+        steps.extend(cluster.map(|test| simulate::with_seeds(test.step(" (more seeds)"), simulate::STANDARD_CLUSTER_SEEDS)));
+    }
+    for suite in [Suite::Database, Suite::Standard, Suite::Quick].into_iter().filter(|suite| args.has(*suite)) {
+        steps.extend(in_suite(&tests, suite).iter().flat_map(|test| steps_of(test, None)));
+    }
+    if args.has(Suite::Quick) && args.has_all_of("docs") {
+        steps.push(Step::cargo("examples in doc comments", &["test", "--doc"]));
+    }
+    pool::run(steps, &mut report);
+
+    if args.has(Suite::Slow) {
         let steps = slow_steps(args, &tests, &mut report)?;
         pool::run(steps, &mut report);
         if args.has_all_of("contracts") {
             report.add(trial("conformance", conformance::suite));
         }
     }
-    if args.has(Form::Release) {
+    if args.has(Suite::Release) {
         let steps = load_steps(&tests, &mut report)?;
         pool::run(steps, &mut report);
         if args.area.is_none() {
@@ -103,34 +112,75 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     report.finish()
 }
 
-/// Installs the tools while cargo builds: an installation waits for the network most of the time.
-fn build_and_install(args: &Args, report: &mut Report) -> Result<Vec<Test>> {
-    let mut needs: Vec<_> =
-        args.areas().flat_map(|area| area.needs).filter(|need| need.form == Form::Short || args.has(need.form)).collect();
+/// Builds the tests, and meanwhile installs their tools. Returns the tests, and the names of the needs that could not be installed.
+fn build_and_install(args: &Args, report: &mut Report) -> Result<(Vec<Test>, Vec<String>)> {
+    let is_needed = |need: &&Need| need.suites.iter().any(|suite| args.has(*suite));
+    let mut needs: Vec<&Need> = args.areas().flat_map(|area| area.needs).filter(is_needed).collect();
     needs.sort_by_key(|need| need.name);
     needs.dedup_by_key(|need| need.name);
+
+    // `--tests` leaves out targets with `test = false`, and `--test '*'` leaves out unit tests.
+    let build = || binaries::build(&[&[simulate::OPTIMISED_CORE, "--test", "simulation"], &["--bins", "--tests"], &["--test", "*"]]);
     let (tests, installed) = thread::scope(|scope| {
-        let installing = scope.spawn(|| needs.iter().map(|need| trial(need.name, |_| (need.install)())).collect::<Vec<Ran>>());
-        (report.time("build", || binaries::build(&["--bins", "--tests"])), installing.join().expect("an installation does not panic"))
+        let installing = scope.spawn(|| needs.iter().map(|need| prepare(need.name, need.install).0).collect::<Vec<Ran>>());
+        (report.time("build", build), installing.join().expect("an installation does not panic"))
     });
+
+    let unavailable = installed.iter().filter(|ran| ran.outcome != Outcome::Passed).map(|ran| ran.name.clone()).collect();
     installed.into_iter().for_each(|ran| report.add(ran));
-    tests
+    Ok((tests?, unavailable))
 }
 
-/// The steps of the short form. Those of other languages come first, because each is long.
-fn short_steps(args: &Args, tests: &[&Test]) -> Vec<Step> {
-    let others = args.areas().filter(|area| args.has_all_of(area.name)).flat_map(|area| area.others).map(|step| step());
-    let mut steps: Vec<Step> = others.map(with_built_programs).collect();
-    steps.extend(tests.iter().filter(|test| forms::slow(test).is_none()).flat_map(|test| steps_of(test, None)));
-    if args.has_all_of("docs") {
-        steps.push(Step::cargo("examples in doc comments", &["test", "--workspace", "--doc"]));
+/// Fetches or builds something that tests need. An error is a failure in CI, and a named skip elsewhere, for example without network.
+fn prepare<T>(name: &str, run: impl FnOnce() -> Result<T>) -> (Ran, Option<T>) {
+    let mut prepared = None;
+    let mut ran = trial(name, |_| run().map(|value| prepared = Some(value)));
+    if ran.outcome == Outcome::Failed && !in_ci() {
+        ran.outcome = Outcome::Skipped;
+        ran.tally = Tally::default();
+        ran.tally.skip(ran.output.clone());
+    }
+    (ran, prepared)
+}
+
+fn in_suite<'a>(tests: &[&'a Test], suite: Suite) -> Vec<&'a Test> {
+    tests.iter().copied().filter(|test| Suite::of(test) == suite).collect()
+}
+
+/// The clients' own test runners, with today's tests and with those of the last release.
+fn client_steps(args: &Args, unavailable: &[String], report: &mut Report) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if args.has_all_of("clients") && args.has(Suite::Standard) {
+        steps.extend(OTHER_LANGUAGES.iter().map(|client| client.step(root(), &[], unavailable)));
+    }
+    if args.has_all_of("clients") && args.has(Suite::Compat) {
+        let (mut ran, prepared) = prepare("client tests of the last release", last_release::ClientTests::check_out);
+        if let Some(released) = prepared {
+            released.exclusions().for_each(|exclusion| ran.tally.skip(exclusion));
+            steps.extend(released.steps(unavailable));
+        }
+        report.add(ran);
+    }
+    steps.into_iter().map(with_built_programs).collect()
+}
+
+/// The tests that run the binary of the last release.
+fn upgrade_steps(tests: &[&Test], report: &mut Report) -> Vec<Step> {
+    let mut steps: Vec<Step> = in_suite(tests, Suite::Compat).iter().flat_map(|test| steps_of(test, None)).collect();
+    if !steps.is_empty() {
+        let (ran, binary) = prepare("binary of the last release", last_release::binary);
+        report.add(ran);
+        // Without the variable, each test reports that it is skipped.
+        if let Some(binary) = binary {
+            steps = steps.into_iter().map(|step| step.env("QWERQ_OLDER_BINARY", &binary)).collect();
+        }
     }
     steps
 }
 
 /// The tests of load and memory, after the release build that they get.
 fn load_steps(tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
-    let tests: Vec<_> = tests.iter().filter(|test| forms::slow(test) == Some(Slow::Load)).collect();
+    let tests = in_suite(tests, Suite::Release);
     if tests.is_empty() {
         return Ok(Vec::new());
     }
@@ -138,11 +188,11 @@ fn load_steps(tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
     Ok(tests.iter().flat_map(|test| steps_of(test, Some(&release))).collect())
 }
 
-/// The other steps that the full form adds. Those that run cargo come first, because each is long.
+/// The steps of the suite `slow`. Those that run cargo come first, because each is long.
 fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
-    let mut slow: Vec<_> = tests.iter().filter_map(|test| Some((forms::slow(test).filter(|slow| *slow != Slow::Load)?, test))).collect();
-    slow.sort_by_key(|(slow, _)| *slow != Slow::Cargo);
-    let mut steps: Vec<Step> = slow.iter().flat_map(|(_, test)| steps_of(test, None)).collect();
+    let mut slow = in_suite(tests, Suite::Slow);
+    slow.sort_by_key(|test| suites::slow(test) != Some(Slow::Cargo));
+    let mut steps: Vec<Step> = slow.iter().flat_map(|test| steps_of(test, None)).collect();
     for (name, seeds) in simulate::NEW_SEEDS {
         let simulations = tests.iter().filter(|test| test.name() == name);
         steps.extend(simulations.map(|test| simulate::with_new_seeds(test.step(" (new seeds)"), seeds)));
@@ -150,7 +200,7 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
     if args.has_all_of("durability") {
         // The same journal and store, with the substitutes for the system calls that macOS lacks.
         let portable = ["--features", "qwerq-broker/portable", "--test", "journal", "--test", "store_kill"];
-        let portable = report.time("portable build", || binaries::build(&portable))?;
+        let portable = report.time("portable build", || binaries::build(&[&portable]))?;
         steps.extend(portable.iter().map(|test| test.step(" (portable)")));
     }
     Ok(steps)

@@ -60,7 +60,7 @@ impl Report {
     pub(super) fn finish(mut self) -> Result<()> {
         print!("{}", self.summary());
         ensure!(self.failed.is_empty(), "the steps that are named above failed");
-        ensure!(self.tally.passed + self.tally.skipped > 0, "no test of this form has such a name; --full has all tests");
+        ensure!(self.tally.passed + self.tally.skipped > 0, "no test in these suites has such a name; --full runs all suites");
         Ok(())
     }
 

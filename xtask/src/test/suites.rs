@@ -1,21 +1,43 @@
-//! The two forms of `cargo xtask test`. The short form has every test that this table does not name. The full form adds these.
+//! Assigns every Rust test to exactly one suite.
+//!
+//! The manifests decide what plain `cargo test` runs. The table in this file sorts the remaining tests.
 
 use anyhow::{Result, ensure};
 
 use super::binaries::Test;
 
-/// A form.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
-    /// All rules of the product, in all languages. No test runs cargo.
-    Short,
-    /// Also what is slow and seldom changes.
-    Full,
-    /// The part of the full form that needs a release build.
+/// A set of tests that can be run by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Suite {
+    /// What plain `cargo test` runs.
+    Quick,
+    /// The other end-to-end tests, the simulations, and the clients in all four languages.
+    Standard,
+    /// The outbox and the example shop, with PostgreSQL.
+    Database,
+    /// A rolling upgrade from the last release, and that release's client tests.
+    Compat,
+    /// Tests that run cargo, use public schemas or third-party tools, or try new seeds.
+    Slow,
+    /// Load, memory, packages and the image, which need a release build.
     Release,
 }
 
-/// Why only the full form has a test.
+impl Suite {
+    /// The suite that a test belongs to.
+    pub(super) fn of(test: &Test) -> Suite {
+        match slow(test) {
+            None if test.binary.runs_by_default => Suite::Quick,
+            None => Suite::Standard,
+            Some(Slow::Database) => Suite::Database,
+            Some(Slow::LastRelease) => Suite::Compat,
+            Some(Slow::Load) => Suite::Release,
+            Some(_) => Suite::Slow,
+        }
+    }
+}
+
+/// Why `cargo xtask test` leaves a test out by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Slow {
     /// It puts a broker under load or measures its memory, so it gets a release build.
@@ -30,14 +52,16 @@ pub(super) enum Slow {
     Corpus,
     /// Another tool judges what we make, or makes the same for a comparison.
     Comparison,
-    /// It runs a client in a web server, which only the full form installs.
+    /// It runs a client in a web server.
     WebServer,
-    /// It runs an SDK of Amazon, which only the full form installs.
+    /// It runs an SDK of Amazon.
     Sdk,
-    /// It starts PostgreSQL, which only the full form installs.
+    /// It starts PostgreSQL.
     Database,
-    /// It tries a way to deploy the broker, or a release, with tools that only the full form installs.
+    /// It tries a way to deploy the broker, or a release.
     Shipping,
+    /// It needs the binary of the last release.
+    LastRelease,
 }
 
 /// The beginnings of the names of slow tests. A name is that of the test binary, its modules and its function.
@@ -49,7 +73,6 @@ const SLOW: &[(Slow, &[&str])] = &[
             "cli::outbox::load::",
             "cluster::disks::a_follower_names_the_room",
             "cluster::soak::",
-            "cluster::upgrade::",
             "delivery::calls::ten_thousand_calls",
             "delivery::crowds::",
             "durability::any_damage::",
@@ -61,16 +84,15 @@ const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Cargo,
         &[
-            "client::rebuild::",
-            "client::tree::",
-            "client::ui::",
-            "codegen::build_script::",
-            "codegen::compile::",
+            "client_cargo::",
+            "codegen_toolchains::build_script::",
+            "codegen_toolchains::compile::",
             "docs::examples::the_pipeline_",
             "docs::pages::a_stream_is_read_again",
             "xtask::step::tests::every_test_that_a_command_names",
         ],
     ),
+    (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
     (Slow::Failures, &["cluster::together::"]),
     (Slow::Packages, &["clients::go_module::", "clients::rust_crate::", "clients::typescript::the_packed_runtime_"]),
     (Slow::WebServer, &["clients::python_web::"]),
@@ -79,34 +101,38 @@ const SLOW: &[(Slow, &[&str])] = &[
     (Slow::Shipping, &["docs::chart::", "docs::several_clusters::", "docs::systemd::", "xtask::release::publish::tests::a_release_"]),
     (
         Slow::Corpus,
-        &["codegen::corpus::", "contract_rules::buf::", "contracts::corpus::", "contracts::real_schemas::contracts_that_nobody"],
+        &[
+            "codegen_toolchains::corpus::",
+            "contract_oracles::buf::",
+            "contracts::corpus::",
+            "contracts::real_schemas::contracts_that_nobody",
+        ],
     ),
     (
         Slow::Comparison,
         &[
-            "codegen::go::gofmt_leaves_the_output",
-            "codegen::go::words_of_all_languages",
-            "codegen::go::messages_have_the_text_of_protoc_gen_go",
-            "codegen::python::modules_have_the_names_and_descriptors_of_protocs",
-            "codegen::python::mypy_and_pyright_",
-            "codegen::python::outputs_with_different_versions",
-            "codegen::python::programs_run_with_the_oldest_and_the_newest_protobuf",
-            "codegen::python::words_of_all_languages",
-            "codegen::typescript::emitted_trees_compile_at_the_strictest",
-            "codegen::typescript::message_code_has_the_text_of_protoc_gen_es",
-            "codegen::typescript::the_faster_protoc_gen_es",
-            "codegen::verdicts::fingerprints::",
-            "codegen::verdicts::the_verdicts_of_protoc_are_current",
-            "contract_rules::json::generated_messages_are_the_same_json_as_pythons",
-            "contract_rules::json::the_edges_of_each_type_are_pythons",
-            "contract_rules::value_rules::python::",
+            "codegen_toolchains::go::gofmt_leaves_the_output",
+            "codegen_toolchains::go::words_of_all_languages",
+            "codegen_toolchains::go::messages_have_the_text_of_protoc_gen_go",
+            "codegen_toolchains::python::modules_have_the_names_and_descriptors_of_protocs",
+            "codegen_toolchains::python::mypy_and_pyright_",
+            "codegen_toolchains::python::outputs_with_different_versions",
+            "codegen_toolchains::python::programs_run_with_the_oldest_and_the_newest_protobuf",
+            "codegen_toolchains::python::words_of_all_languages",
+            "codegen_toolchains::typescript::emitted_trees_compile_at_the_strictest",
+            "codegen_toolchains::typescript::message_code_has_the_text_of_protoc_gen_es",
+            "codegen_toolchains::typescript::the_faster_protoc_gen_es",
+            "codegen_toolchains::verdicts::fingerprints::",
+            "codegen_toolchains::verdicts::the_verdicts_of_protoc_are_current",
+            "contract_oracles::json::",
+            "contract_oracles::value_rules::",
             "contracts::text::the_text_of_a_contract_",
             "contracts::text::visibility_option_imports",
             "docs::compose::",
-            "docs::consistency::prometheus_takes_the_configuration",
             "docs::pages::every_command_does_what_the_readme_shows",
             "http::metrics::alerts_fire_",
             "http::metrics::panels_show_",
+            "http::metrics::prometheus_takes_the_configuration",
             "http::metrics::promtool_",
             "http::rest::documents::asyncapis_own_parser",
             "http::rest::documents::schemathesis_",
@@ -115,17 +141,24 @@ const SLOW: &[(Slow, &[&str])] = &[
     ),
 ];
 
-/// Why only the full form has this test. `None`: the short form has it.
+/// The reason that the table gives for a test, if it lists the test.
 pub(super) fn slow(test: &Test) -> Option<Slow> {
     let name = test.name();
     SLOW.iter().find(|(_, beginnings)| beginnings.iter().any(|beginning| name.starts_with(beginning))).map(|(slow, _)| *slow)
 }
 
-/// Checks that each name in the table is that of a test. A slow test that was renamed would move to the short form unseen.
+/// Checks the table. Otherwise a slow test that was renamed or moved would end up in a faster suite unnoticed.
 pub(super) fn check(tests: &[Test]) -> Result<()> {
     let names: Vec<String> = tests.iter().map(Test::name).collect();
     let listed = SLOW.iter().flat_map(|(_, beginnings)| *beginnings).copied().chain(crate::simulate::NEW_SEEDS.map(|(name, _)| name));
     let stale: Vec<&str> = listed.filter(|beginning| !names.iter().any(|name| name.starts_with(beginning))).collect();
-    ensure!(stale.is_empty(), "xtask/src/test/forms.rs or simulate.rs names tests that do not exist: {}", stale.join(", "));
+    ensure!(stale.is_empty(), "xtask/src/test/suites.rs or simulate.rs names tests that do not exist: {}", stale.join(", "));
+
+    let misplaced: Vec<String> = tests.iter().filter(|test| test.binary.runs_by_default && slow(test).is_some()).map(Test::name).collect();
+    ensure!(
+        misplaced.is_empty(),
+        "`cargo test` runs these slow tests; move them to a target with `test = false`: {}",
+        misplaced.join(", ")
+    );
     Ok(())
 }

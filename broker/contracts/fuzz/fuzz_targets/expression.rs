@@ -3,7 +3,7 @@
 
 #![no_main]
 
-#[path = "../../tests/compile.rs"]
+#[path = "../../tests/support/compile.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod compile;
 #[path = "../../tests/expressions/target.rs"]

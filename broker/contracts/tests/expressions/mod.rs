@@ -15,6 +15,7 @@ use std::sync::LazyLock;
 use qwerq_contracts::{Contract, EvaluationError, json};
 
 use crate::compile::compile_sources;
+use crate::support::delimited;
 
 /// 2026-01-01T00:00:00Z
 const NOW_MS: u64 = 1_767_225_600_000;
@@ -51,11 +52,4 @@ fn all_hold(lines: &str, payload: &[u8]) {
     let wrong: Vec<_> =
         wrong.map(|line| format!("{line}: {:?}", ORDER.filter(line).map(|filter| filter.matches(payload, NOW_MS)))).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-/// A field with a length.
-pub(crate) fn delimited(number: u32, bytes: &[u8]) -> Vec<u8> {
-    let mut field = Vec::new();
-    prost::encoding::bytes::encode(number, &bytes.to_vec(), &mut field);
-    field
 }

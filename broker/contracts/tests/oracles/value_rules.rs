@@ -8,8 +8,9 @@ use std::{env, fs};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 
-use super::{broken, seeded};
 use crate::report::{in_target, installed, say};
+use crate::support::rules::broken;
+use crate::support::seeded;
 
 /// Messages of a run, unless `QWERQ_RULES_MESSAGES` says more.
 const MESSAGES: usize = 10_000;
@@ -26,7 +27,7 @@ fn violations_are_those_of_bufs_python_package() {
     fs::write(&set, &*seeded::SET).unwrap();
     fs::write(&input, messages.iter().map(|(name, payload)| format!("{name} {}\n", BASE64_STANDARD.encode(payload))).collect::<String>())
         .unwrap();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/value_rules/oracle.py");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracles/value_rules.py");
     let output = Command::new(python).args([script, set, input]).stderr(Stdio::inherit()).output().expect("Python runs");
     assert!(output.status.success(), "the oracle failed: {}", output.status);
     let answers: Vec<Vec<String>> =

@@ -3,7 +3,7 @@
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
-use crate::rng::Rng;
+use qwerq_test_support::rng::Rng;
 
 /// Levels that are read as messages.
 const DEPTH_MAX: usize = 12;

@@ -5,18 +5,20 @@ use std::sync::LazyLock;
 
 use prost::encoding::encode_varint;
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
-use qwerq_contracts::{Contract, StoredFiles, Unknown};
+use qwerq_contracts::{Contract, StoredFiles};
+use qwerq_test_support::rng::Rng;
 
-use super::{NOW_MS, broken, set_of};
-use crate::{expressions::delimited, rng::Rng};
+use super::delimited;
+use super::rules::set_of;
 
-pub(super) static SET: LazyLock<Vec<u8>> =
-    LazyLock::new(|| set_of(&[("legacy.proto", include_str!("legacy.proto")), ("seeded.proto", include_str!("seeded.proto"))]));
+pub(crate) static SET: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    set_of(&[("legacy.proto", include_str!("../value_rules/legacy.proto")), ("seeded.proto", include_str!("../value_rules/seeded.proto"))])
+});
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| DescriptorPool::decode(SET.as_slice()).expect("the compiler made it"));
 
 /// `All` and the types of its fields.
-pub(super) static CONTRACTS: LazyLock<BTreeMap<String, Contract>> = LazyLock::new(|| {
+pub(crate) static CONTRACTS: LazyLock<BTreeMap<String, Contract>> = LazyLock::new(|| {
     let (files, all) = (
         StoredFiles::of_set(SET.clone().into()).expect("the schema has it"),
         POOL.get_message_by_name("seeded.All").expect("the schema has it"),
@@ -56,12 +58,12 @@ const TEXTS: [&str; 17] = [
 ];
 
 /// The type and the payload of each message of a seed.
-pub(super) fn messages(seed: u64, count: usize) -> Vec<(&'static str, Vec<u8>)> {
+pub(crate) fn messages(seed: u64, count: usize) -> Vec<(&'static str, Vec<u8>)> {
     let (mut rng, names): (_, Vec<&str>) = (Rng::new(seed), CONTRACTS.keys().map(String::as_str).collect());
     (0..count).map(|at| names[at % names.len()]).map(|name| (name, message(&mut rng, name))).collect()
 }
 
-pub(super) fn message(rng: &mut Rng, name: &str) -> Vec<u8> {
+pub(crate) fn message(rng: &mut Rng, name: &str) -> Vec<u8> {
     fields(rng, &POOL.get_message_by_name(name).expect("the schema has it"), 4)
 }
 
@@ -129,26 +131,4 @@ fn varint(number: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode_varint(number, &mut bytes);
     bytes
-}
-
-#[test]
-fn the_fast_walk_accepts_nothing_that_the_exact_walks_refuse() {
-    let (mut rng, mut fast, mut merged, mut refused) = (Rng::new(2), 0, 0, 0);
-    for (name, mut payload) in messages(1, 20_000) {
-        let contract = &CONTRACTS[name];
-        assert_eq!(contract.value_rules().senseless(), []);
-        if !payload.is_empty() && rng.percent(20) {
-            let at = rng.below(payload.len());
-            payload[at] ^= 1 << rng.below(8);
-        }
-        let is_valid = broken(contract, &payload).is_empty();
-        let is_strictly_valid = is_valid && contract.validate_exactly(&payload, Unknown::Refuse).is_ok();
-        assert_eq!(contract.validate_with_rules(&payload, Unknown::Refuse, NOW_MS).is_ok(), is_strictly_valid, "{name} {payload:x?}");
-        *match (is_valid, contract.certainly_keeps_rules(&payload, Unknown::Accept, NOW_MS)) {
-            (true, true) => &mut fast,
-            (true, false) => &mut merged,
-            (false, _) => &mut refused,
-        } += 1;
-    }
-    assert!(fast > 2_000 && merged > 1_000 && refused > 2_000, "{fast} {merged} {refused}");
 }

@@ -5,7 +5,7 @@ mod cases;
 mod contracts;
 mod lanes;
 mod oracle;
-#[path = "../../../../tests/support/payloads.rs"]
-mod payloads;
 mod rules;
 mod schemas;
+
+use qwerq_test_support::payloads;

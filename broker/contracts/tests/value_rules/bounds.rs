@@ -3,7 +3,7 @@
 use qwerq_contracts::Unknown;
 
 use super::{NOW_MS, broken, contract};
-use crate::expressions::delimited;
+use crate::support::delimited;
 
 #[test]
 fn all_elements_and_rules_share_the_steps_of_their_message() {

@@ -3,7 +3,7 @@
 use qwerq_contracts::{Contract, StoredFiles, Unknown, ViolationKind, registry::Registry};
 
 use super::{HEAD, NOW_MS, broken, contract, payload, set_of};
-use crate::expressions::delimited;
+use crate::support::delimited;
 
 const ORDER: &str = r#"
 message M {

@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use world::World;
 
-/// Seeds of one run: about a minute of the dev profile on two cores.
+/// Seeds of one run: about a minute on two cores, in the optimised build that `cargo xtask` makes.
 const SEEDS: u64 = 10_000;
 
 fn variable(name: &str) -> Option<u64> {

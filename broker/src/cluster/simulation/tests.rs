@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::ledger::Covered;
 use super::world::run;
 
-/// Seeds of a run: half a minute of the dev profile on two cores. `cargo xtask simulate --cluster` tries more.
-const SEEDS: u64 = 40;
+/// The seeds that plain `cargo test` runs, at about a second each. `cargo xtask test` continues from here; see `xtask/src/simulate.rs`.
+const SEEDS: u64 = 4;
 
 /// So many that everything happens that may.
 const SEEDS_FOR_ALL: u64 = 500;

@@ -21,7 +21,7 @@ fn printed_and_compiled(descriptor_set: &[u8]) -> Result<Vec<u8>, String> {
 
 #[test]
 fn editions_have_the_fingerprints_of_protoc_and_keep_them_when_they_are_printed() {
-    let Some(python) = crate::support::report::python_with_protoc() else { return };
+    let Some(python) = qwerq_test_support::report::python_with_protoc() else { return };
     let is_of_editions = |input: &Input| input.name.starts_with("editions/") || input.name.starts_with("first-lines/");
     let others = taken().into_iter().filter(|input| !is_of_editions(input));
     let mut inputs: Vec<Input> = inputs::all().into_iter().filter(is_of_editions).chain(others).collect();

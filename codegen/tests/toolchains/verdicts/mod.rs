@@ -77,7 +77,7 @@ fn the_compiler_says_what_protoc_says_and_where() {
 
 #[test]
 fn the_verdicts_of_protoc_are_current() {
-    let Some(python) = crate::support::report::python_with_protoc() else { return };
+    let Some(python) = qwerq_test_support::report::python_with_protoc() else { return };
     if std::env::var_os("QWERQ_BLESS").is_some() {
         let inputs = inputs::all();
         return Verdicts::new(&inputs, &protoc::ask(&python, &inputs)).commit();

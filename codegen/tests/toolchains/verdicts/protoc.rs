@@ -15,7 +15,7 @@ pub(crate) fn ask(python: &Path, inputs: &[Input]) -> Vec<bool> {
 pub(crate) fn compile(python: &Path, inputs: &[Input], flags: &[&str]) -> Vec<Option<Vec<u8>>> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut process = Command::new(python)
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/protoc.py"))
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/toolchains/verdicts/protoc.py"))
         .arg(folder.path())
         .args(flags)
         .stdin(Stdio::piped())

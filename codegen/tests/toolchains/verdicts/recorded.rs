@@ -10,7 +10,7 @@ use super::inputs::Input;
 pub(crate) struct Verdicts(BTreeMap<String, bool>);
 
 fn file() -> PathBuf {
-    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/verdicts.txt"))
+    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/toolchains/verdicts/verdicts.txt"))
 }
 
 impl Verdicts {

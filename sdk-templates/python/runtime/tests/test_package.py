@@ -10,6 +10,8 @@ from typing import Any
 
 from support import broker
 
+import qwerq
+
 RUNTIME = Path(__file__).parents[1]
 
 PROGRAM = """
@@ -55,4 +57,4 @@ def test_the_wheel_publishes_and_consumes_in_an_empty_environment(tmp_path: Path
         {"settles": {"hello": "acked"}},
     ]
     with broker(tmp_path, steps) as address:
-        assert run(python, program, address).startswith("hello by 0.1.2")
+        assert run(python, program, address).startswith(f"hello by {qwerq.__version__}")

@@ -1,6 +1,7 @@
 //! The client against a scripted broker, and its macros. Each file says what it tests.
 //!
-//! Signals go to a whole process, so `signals.rs` and `close_on_signals.rs` are test binaries of their own.
+//! Signals go to a whole process, so `signals.rs` and `close_on_signals.rs` are test binaries of their own. So are `cargo/` and `suite.rs`,
+//! which plain `cargo test` leaves out.
 
 mod app;
 mod call;
@@ -21,13 +22,9 @@ mod outbox;
 mod page;
 mod parts;
 mod publish;
-mod rebuild;
 mod results;
 mod start_check;
-mod suite;
 mod testing;
-mod tree;
-mod ui;
 
 mod shop;
 mod support;

@@ -36,7 +36,7 @@ pub(crate) fn ask(python: &Path, pool: &DescriptorPool, requests: &[Request]) ->
     std::fs::write(&input, lines.join("\n")).expect("the folder takes files");
     // A file instead of a pipe: nobody waits for anybody.
     let output = Command::new(python)
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/json/oracle.py"))
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracles/json/oracle.py"))
         .arg(&set)
         .stdin(Stdio::from(std::fs::File::open(&input).expect("it was written")))
         .stderr(Stdio::inherit())

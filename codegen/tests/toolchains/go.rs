@@ -1,0 +1,113 @@
+//! The Go output against Go's own tools: protoc-gen-go decides what the text is, gofmt how it is laid out, `go vet` whether it compiles.
+
+use std::fs;
+
+use qwerq_codegen::compile::compile;
+use qwerq_codegen::contract::{ContractSource, Request};
+use qwerq_codegen::generate;
+use qwerq_test_support::go;
+
+use crate::support::folders;
+use crate::support::gen_go::{self, compare, language, runtime};
+
+#[test]
+fn messages_have_the_text_of_protoc_gen_go() {
+    if go::is_missing() {
+        return;
+    }
+    let (mut compared, mut differences) = (0, Vec::new());
+    // In the nasty one types have been renamed, which protoc-gen-go does not do.
+    for folder in folders().iter().filter(|folder| !folder.ends_with("nasty/in")) {
+        let request = crate::support::request_in(language(), folder);
+        let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+        let (count, found) = compare(request.types.as_ref().expect("a folder's types"), &output);
+        compared += count;
+        differences.extend(found.into_iter().map(|(file, what)| format!("{file}: {what}")));
+    }
+    assert!(differences.is_empty(), "{} of {compared} files differ:\n{}", differences.len(), differences.join("\n"));
+    println!("{compared} files have the text of protoc-gen-go");
+}
+
+/// Writes an output into a module of its own.
+fn tree(request: &Request) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let output = generate(request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    output.write(&dir.path().join("queues")).expect("writable");
+    gen_go::make_module(dir.path());
+    dir
+}
+
+#[test]
+fn gofmt_leaves_the_output_as_it_is_and_go_vet_finds_nothing() {
+    if go::is_missing() {
+        return;
+    }
+    for folder in folders() {
+        let dir = tree(&crate::support::request_in(language(), &folder));
+        assert_eq!(gen_go::run(dir.path(), "gofmt", &["-d", "."]).as_deref(), Ok(""), "{}", folder.display());
+        gen_go::run(dir.path(), "go", &["vet", "./..."]).expect("it compiles");
+    }
+}
+
+#[test]
+fn words_of_all_languages_wide_messages_and_circles_compile() {
+    if go::is_missing() {
+        return;
+    }
+    let words = tempfile::tempdir().expect("a temporary directory");
+    crate::support::words::write(words.path());
+    let module = tree(&crate::support::request_in(language(), words.path()));
+    assert_eq!(gen_go::run(module.path(), "gofmt", &["-d", "."]).as_deref(), Ok(""));
+    gen_go::run(module.path(), "go", &["vet", "./..."]).expect("it compiles");
+}
+
+#[test]
+fn the_runtime_and_its_tests_are_as_gofmt_leaves_them() {
+    if !go::is_missing() {
+        assert_eq!(gen_go::run(&runtime(), "gofmt", &["-d", "."]).as_deref(), Ok(""));
+    }
+}
+
+/// As a broker gives it: without the folder, of whose files every one is wanted.
+#[test]
+fn a_file_that_only_brings_options_is_not_emitted() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).expect("written");
+    write(
+        "note.proto",
+        "syntax = \"proto3\"; package note; import \"google/protobuf/descriptor.proto\";
+        extend google.protobuf.FieldOptions { string note = 50001; }",
+    );
+    write("line.proto", "syntax = \"proto3\"; package shop.v1; message Line { string article = 1; } message Unused {}");
+    write(
+        "order.proto",
+        "syntax = \"proto3\"; package shop.v1; import \"note.proto\"; import \"line.proto\";
+        message Order { string id = 1 [(note.note) = \"kept\"]; Line line = 2; }",
+    );
+    let compiled = compile(&dir.path().join("order.proto"), &[dir.path().to_owned()]).expect("it compiles");
+    let contract = ContractSource {
+        queue: "orders".to_owned(),
+        version: 3,
+        message_type: "shop.v1.Order".to_owned(),
+        reply_type: None,
+        result_type: None,
+        fingerprint: [7; 32],
+        descriptor_set: compiled.descriptor_set.into(),
+    };
+    let request = Request { language: language(), contracts: vec![contract], types: None };
+    let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let messages: Vec<String> =
+        output.files.iter().map(|file| file.path.display().to_string()).filter(|path| path.ends_with(".pb.go")).collect();
+    // A file is whole: its other types come with it.
+    assert_eq!(messages, ["shop/v1/line.pb.go", "shop/v1/order.pb.go"]);
+    let order = &output.files.iter().find(|file| file.path.ends_with("order.pb.go")).expect("just listed").text;
+    assert!(order.contains("kept") && !order.contains("_ \""), "{order}");
+    let clients = &output.files.iter().find(|file| file.path.ends_with("queues.go")).expect("the clients").text;
+    assert!(
+        clients.contains("// Contracts: orders v3.\n") && clients.contains(&format!("Fingerprint: \"{}\"", "07".repeat(32))),
+        "{clients}"
+    );
+    if !go::is_missing() {
+        gen_go::run(tree(&request).path(), "go", &["vet", "./..."]).expect("it compiles");
+    }
+}

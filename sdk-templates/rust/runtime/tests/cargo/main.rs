@@ -1,0 +1,5 @@
+//! Tests that run cargo on a project that uses the client: compile errors, rebuilds and the dependency tree.
+
+mod rebuild;
+mod tree;
+mod ui;

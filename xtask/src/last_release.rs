@@ -1,0 +1,148 @@
+//! Takes the last release from Git for the suite `compat`: its binary, and its client tests.
+//!
+//! A change that breaks users' programs usually adjusts the tests too, so today's tests cannot notice it. The release's own tests can.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::clients::{Client, OTHER_LANGUAGES, RUST};
+use crate::source_copy::copy_sources;
+use crate::step::{Step, output_of, root, run_all, target_dir};
+use crate::typescript;
+
+/// The commit of the last release, 0.1.1.
+const COMMIT: &str = "836edd62";
+
+/// Git pathspecs for the client tests and their data.
+const CLIENT_TESTS: [&str; 5] = [
+    "sdk-templates/go/*_test.go",
+    "sdk-templates/python/runtime/tests",
+    "sdk-templates/rust/runtime/tests",
+    "sdk-templates/suite/cases",
+    "sdk-templates/typescript/runtime/test",
+];
+
+/// The file that lists the release's tests that are not run.
+const EXCLUSIONS: &str = "sdk-templates/last-release-exclusions.txt";
+
+/// Returns the release's binary: the one in `QWERQ_OLDER_BINARY`, a prebuilt one beside the repository, or else one built from Git.
+///
+/// # Errors
+/// When the binary has to be built, and the clone lacks the commit or the build fails.
+pub(crate) fn binary() -> Result<PathBuf> {
+    if let Some(named) = std::env::var_os("QWERQ_OLDER_BINARY") {
+        return fs::canonicalize(&named).with_context(|| format!("QWERQ_OLDER_BINARY is {}", named.display()));
+    }
+    if let Ok(prebuilt) = root().join(format!("../shared/released/qwer-q-{COMMIT}")).canonicalize() {
+        return Ok(prebuilt);
+    }
+
+    let sources = target_dir().join("last-release").join(COMMIT);
+    extract(&[], &sources)?;
+    let build = Step::cargo("build of the last release", &["build", "--package", "qwer-q"]);
+    run_all(vec![build.directory(&sources).env("CARGO_TARGET_DIR", sources.join("target"))])?;
+    Ok(sources.join("target/debug/qwer-q"))
+}
+
+/// A copy of the working tree in which the client tests are those of the last release.
+pub(crate) struct ClientTests {
+    tree: PathBuf,
+    exclusions: Vec<Exclusion>,
+}
+
+impl ClientTests {
+    /// Makes the copy.
+    ///
+    /// # Errors
+    /// When the clone lacks the release's commit, or an exclusion is malformed or names no test of the release.
+    pub(crate) fn check_out() -> Result<ClientTests> {
+        let tree = target_dir().join("last-release/clients");
+        copy_sources(&tree)?;
+
+        // TypeScript's build folder may hold today's tests in compiled form.
+        let compiled = format!("{}/build", typescript::RUNTIME);
+        let current = output_of(git().args(["ls-files", "--cached", "--others", &compiled]).args(CLIENT_TESTS))?;
+        current.lines().map(|file| tree.join(file)).filter(|file| file.exists()).try_for_each(fs::remove_file)?;
+        extract(&CLIENT_TESTS, &tree)?;
+        let modules = Path::new(typescript::RUNTIME).join("node_modules");
+        symlink(root().join(&modules), tree.join(&modules))?;
+
+        let list = fs::read_to_string(root().join(EXCLUSIONS))?;
+        let mut exclusions = Vec::new();
+        for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let exclusion = Exclusion::parse(line).with_context(|| format!("{EXCLUSIONS}: expected `FILE | TEST | REASON`: {line}"))?;
+            exclusion.apply(&tree).with_context(|| format!("{EXCLUSIONS}: {line}"))?;
+            exclusions.push(exclusion);
+        }
+        Ok(ClientTests { tree, exclusions })
+    }
+
+    /// Describes each exclusion with its reason, for the report.
+    pub(crate) fn exclusions(&self) -> impl Iterator<Item = String> {
+        self.exclusions
+            .iter()
+            .map(|Exclusion { file, test, reason }| format!("{} in {}: {reason}", test.as_deref().unwrap_or("all tests"), file.display()))
+    }
+
+    /// One step for each client. `unavailable` names the needs that could not be installed.
+    pub(crate) fn steps(&self, unavailable: &[String]) -> Vec<Step> {
+        let step = |client: &Client| {
+            let exclusions = self.exclusions.iter().filter(|exclusion| exclusion.file.starts_with(client.folder));
+            let excluded: Vec<&str> = exclusions.filter_map(|exclusion| exclusion.test.as_deref()).collect();
+            let step = client.step(&self.tree, &excluded, unavailable).variant(&format!(" (tests of {COMMIT})"));
+            // In the workspace's own target directory, cargo would confuse the copy's crates with the originals.
+            step.env("CARGO_TARGET_DIR", self.tree.with_file_name("build"))
+        };
+        [RUST].iter().chain(&OTHER_LANGUAGES).map(step).collect()
+    }
+}
+
+/// A test of the release that is not run.
+struct Exclusion {
+    /// The test's file, relative to the repository.
+    file: PathBuf,
+    /// The test's name, or `None` for the whole file.
+    test: Option<String>,
+    reason: String,
+}
+
+impl Exclusion {
+    fn parse(line: &str) -> Option<Exclusion> {
+        let fields: Vec<&str> = line.split('|').map(str::trim).filter(|field| !field.is_empty()).collect();
+        let [file, test, reason] = fields[..] else { return None };
+        let test = (test != "*").then(|| test.to_owned());
+        Some(Exclusion { file: Path::new("sdk-templates").join(file), test, reason: reason.to_owned() })
+    }
+
+    /// Removes an excluded file from `tree`. For a single test it only checks the name; the test runner leaves it out.
+    fn apply(&self, tree: &Path) -> Result<()> {
+        let file = tree.join(&self.file);
+        let text = fs::read_to_string(&file)?;
+        match &self.test {
+            Some(test) => ensure!(text.contains(test), "the file has no such test"),
+            // A `mod` line still refers to the file.
+            None if file.extension().is_some_and(|extension| extension == "rs") => fs::write(file, "")?,
+            None => fs::remove_file(file)?,
+        }
+        Ok(())
+    }
+}
+
+/// Writes the release's files that match the pathspecs into a folder. Without pathspecs it writes all of them.
+fn extract(pathspecs: &[&str], folder: &Path) -> Result<()> {
+    let archive = tempfile::NamedTempFile::new()?;
+    output_of(git().args(["archive", "--format=tar", "--output"]).arg(archive.path()).arg(COMMIT).args(pathspecs))
+        .with_context(|| format!("cannot read commit {COMMIT}; in a shallow clone, run `git fetch --unshallow`"))?;
+    fs::create_dir_all(folder)?;
+    output_of(Command::new("tar").arg("-xf").arg(archive.path()).current_dir(folder)).map(drop)
+}
+
+fn git() -> Command {
+    let mut git = Command::new("git");
+    git.current_dir(root());
+    git
+}
