@@ -163,18 +163,18 @@ fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
 }
 
 #[test]
-fn a_message_that_the_filter_of_another_group_makes_a_dead_letter_keeps_its_result() {
+fn a_message_that_the_filter_of_another_group_rejects_after_a_restart_keeps_its_result() {
     let (mut broker, _) = start(keeping());
     let mut raw = register(broker.address, "q");
     let id = publish(&mut raw, "q", order(1));
     let [of_a, _] = ["a", "b"].map(|group| fetch(&mut raw, "q", group).remove(0));
     raw.settle(Opcode::Ack, &of_a, with_result("done".into()));
-    // After a start the broker does not know that a group has handled the message.
     broker.kill();
     broker.restart();
     done(&broker, &["group", "update", "b", "-q", "q", "--where", EU]);
     let mut raw = Raw::hello(broker.address);
-    until("it is a dead letter", || in_group(&mut raw, &id, "b") == Ok("dead-letter".to_owned()));
+    until("the filter has settled it", || raw.info("q").depth == 0);
+    assert_eq!(raw.letters("q"), []);
     let ended = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
     assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
 }

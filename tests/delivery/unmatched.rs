@@ -85,6 +85,41 @@ fn a_kill_after_a_change_loses_none_of_the_backlog() {
 }
 
 #[test]
+fn orders_that_were_billed_before_a_restart_are_not_unmatched() {
+    let (mut broker, mut raw) = routed(&[("billing", EU), ("statistics", "number >= 0u")]);
+    publish(&mut raw, "orders", 0..4);
+    assert_eq!(drain(&mut raw, "orders", "billing"), [0, 2]);
+    // The backup forces a checkpoint. The later ack is only in the journal.
+    done(&broker, &["backup", "--to", "/dev/null"]);
+    publish(&mut raw, "orders", 4..6);
+    assert_eq!(drain(&mut raw, "orders", "billing"), [4]);
+    broker.kill();
+    broker.restart();
+
+    let mut raw = Raw::hello(broker.address);
+    contains_all(&update(&broker, "statistics", "number > 9u", &[]), &["takes 6 waiting", "no group matches 3 waiting"]);
+    until_count("the filter has read the backlog", 6, || 6 - raw.info("orders").depth);
+    update(&broker, "billing", "none", &[]);
+    done(&broker, &["dlq", "redrive", "orders"]);
+    assert_eq!(drain(&mut raw, "orders", "billing"), [1, 3, 5]);
+}
+
+#[test]
+fn a_redriven_message_that_becomes_unmatched_still_belongs_to_its_group() {
+    let (broker, mut raw) = routed(&[("billing", EU), ("statistics", EU)]);
+    publish(&mut raw, "orders", 0..1);
+    assert_eq!(drain(&mut raw, "orders", "billing"), [0]);
+    reject_all(&mut raw, "orders", "statistics");
+    done(&broker, &["dlq", "redrive", "orders"]);
+    update(&broker, "statistics", US, &[]);
+    await_unmatched(&broker, 1);
+
+    update(&broker, "statistics", EU, &[]);
+    done(&broker, &["dlq", "redrive", "orders"]);
+    assert_eq!(["billing", "statistics"].map(|group| drain(&mut raw, "orders", group)), [vec![], vec![0]]);
+}
+
+#[test]
 fn the_wider_filter_takes_the_messages_that_another_group_loses_also_through_a_restart() {
     let (mut broker, mut raw) = routed(&[("eu", EU), ("rest", US)]);
     publish(&mut raw, "orders", 0..6);

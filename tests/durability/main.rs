@@ -12,6 +12,8 @@ mod checkpoints;
 mod compaction;
 // Damaged files, and what the doctor makes of them.
 mod damage;
+// Damage to a message that some groups have acknowledged.
+mod damage_after_ack;
 // Delay keys and cancels through kills, checkpoints, backups and repairs.
 mod delay_keys;
 // The filters of groups in stored data, and format 5.

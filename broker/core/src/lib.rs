@@ -20,6 +20,7 @@ mod find;
 mod format;
 mod group;
 mod group_effect;
+mod handled;
 mod ids;
 mod interval;
 mod lane_census;

@@ -8,6 +8,7 @@
 //! | `F` 32 zeros | the steps of the wall clock; commit a5a4c78 takes them for a file that no contract refers to |
 //! | `F` 11 zeros, 1, client, day | what is known of a client that was seen on that day; commit a5a4c78 takes it for such a file as well |
 //! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal; the same is true of it |
+//! | `F` 11 zeros, 4, queue | the stored messages that a group has handled; releases before 0.1.2 take it for such a file |
 //! | `Q` queue `0` | queue: name, options, next_seq, active schema version |
 //! | `Q` queue `1` version | a schema version |
 //! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts; from format 9 on, the leases with receipts |
@@ -36,6 +37,7 @@ use crate::controls::Controls;
 use crate::delayed::DelayedKey;
 use crate::format::{self, Format, OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS, stored_kinds};
 use crate::group::Group;
+use crate::handled::{self, Handled};
 use crate::ids::{GroupId, MessageId, QueueId};
 use crate::messages::Messages;
 use crate::queue::{Queue, Remembered};
@@ -364,6 +366,7 @@ impl State {
                 match (seen_clients::parse_pseudo_hash(&hash), audit::parse_pseudo_hash(&hash)) {
                     (Some((client, day)), _) => self.seen_clients.load(client, day, &mut from)?,
                     (_, Some((what, at, number))) => self.audit.load(what, at, number, from.rest()),
+                    _ if let Some(id) = handled::parse_pseudo_hash(&hash) => drop(self.handled.insert(id, Handled::decode(&mut from)?)),
                     _ if hash == WALL_CLOCK => self.wall = WallClock::decode(&mut from)?,
                     _ => drop(self.files.insert(hash, SchemaFile { bytes: from.rest().into() })),
                 }
@@ -405,6 +408,7 @@ impl State {
     /// When the rows contradict each other: going on would lose messages.
     pub fn loaded(&mut self) {
         self.list_dead_letter_sources();
+        self.reconcile_handled();
         for id in self.names.values() {
             self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes(0));
         }

@@ -8,6 +8,7 @@ mod dead_letter_queues;
 mod delays;
 mod endings;
 mod filters;
+mod handled;
 mod leases;
 mod moves;
 mod parts;
@@ -28,6 +29,7 @@ use crate::delayed::DelayedKey;
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, ItemKey, Publish, Settle};
 use crate::format::Format;
 use crate::group::{Attempt, Group};
+use crate::handled::Handled;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::interval::IntervalSet;
 use crate::messages::{CHUNK, Facts};
@@ -59,6 +61,8 @@ pub struct State {
     pub(crate) tokens: BTreeMap<Arc<str>, Arc<[u8]>>,
     pub(crate) audit: Audit,
     pub(crate) schedules: Schedules,
+    /// The messages that one group has handled while another group still waits for them.
+    pub(crate) handled: BTreeMap<QueueId, Handled>,
     /// When each queue's first delayed message falls due; follows from the queues.
     pub(crate) dues: BTreeSet<(Millis, QueueId)>,
     /// The queues with a message whose parts have all ended; follows from the queues.
@@ -92,6 +96,8 @@ struct Dirty {
     /// Removed messages that had a sequence. Their chunks have changed, too.
     gone: RemovedSeqs,
     dropped: Vec<QueueId>,
+    /// Queues whose row of handled messages was out of date when it was loaded.
+    stale_handled: Vec<QueueId>,
     tokens: BTreeSet<Arc<str>>,
     wall: bool,
     format: bool,
@@ -394,6 +400,7 @@ impl State {
         }
         removal.flush(&mut self.dirty);
         if !alone {
+            self.note_handled(settle.queue, &settle.seqs);
             self.remove_settled(settle.queue, settle.seqs.iter().copied());
         }
         Applied::Settled(settle)
@@ -630,6 +637,7 @@ impl State {
         rows.extend(
             self.seen_clients.take_rows().into_iter().chain(self.audit.take_rows()).map(|(pseudo_hash, row)| row::noted(&pseudo_hash, row)),
         );
+        rows.extend(self.take_handled_rows(&dirty));
         rows.extend(dirty.dropped.iter().map(|id| row::dropped(*id)));
         let gone = dirty.gone.ranges();
         self.untie_removed(&gone, &mut rows);

@@ -183,7 +183,7 @@ impl Examination {
         let what = match (key.first(), part_of(key)) {
             (Some(b'A'), _) => "the number of the format, which is found again",
             (Some(b'S'), _) => "counters, which are counted again",
-            (Some(b'F'), _) => "a file of a contract, a known client, or a record of the audit trail",
+            (Some(b'F'), _) => "a file of a contract, a known client, a list of handled messages, or a record of the audit trail",
             (Some(b'T'), _) => "a token, which is no longer valid; create it again",
             (_, Some((queue, _))) if queue.is_records() => "a list of records, which is restored",
             (_, Some((_, 0))) => "the name and the options of a queue; its messages are in a queue named recovered-N",

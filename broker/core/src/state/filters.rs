@@ -29,7 +29,12 @@ impl State {
         if let Some((_, next)) = queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next() {
             settled.retain(|seq| next.is_settled(*seq));
         }
-        self.remove_settled(settle.queue, settled.into_iter());
+        self.remove_settled(settle.queue, settled.iter().copied());
+
+        // Deleted messages would otherwise remain as gaps between the handled ones.
+        let messages = &self.queues[&settle.queue].messages;
+        settled.retain(|seq| !messages.has(*seq));
+        self.note_handled(settle.queue, &settled);
         Applied::FilteredOut(settle)
     }
 

@@ -47,6 +47,12 @@ impl State {
                 }
                 self.dirty.groups.insert((to, group.id));
             }
+            if let Some(handled) = self.handled_mut(to) {
+                handled.possibly.insert(seqs.clone());
+            }
+        }
+        if let Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } = &origin {
+            self.note_handled(*queue, seqs);
         }
         self.dirty.added(to, seqs);
         self.move_parts(&origin, &parts, &taken, to, first);
@@ -143,6 +149,7 @@ impl State {
         let mut missed: Vec<_> = groups.map(|group| (group.id, missed(group))).collect();
         missed.retain(|(_, seqs)| !seqs.is_empty());
         self.take_of_all(id, &seqs);
+        self.note_handled(id, &seqs);
         let groups = &mut self.queues.get_mut(&id).expect("looked up above").groups;
         for (group, seqs) in &missed {
             let group = groups.get_mut(group).expect("just listed");
@@ -202,6 +209,7 @@ impl State {
     }
 
     pub(super) fn settled_through(&mut self, id: QueueId, group: GroupId, through: Seq) -> Applied {
+        self.note_handled_through(id, group, through);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(settling) = queue.groups.get_mut(&group) else { return Applied::Nothing };
         let to = through.saturating_add(1).min(queue.next_seq);

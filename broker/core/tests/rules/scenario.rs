@@ -23,6 +23,8 @@ pub(crate) struct Scenario {
     state: State,
     dispatch: Dispatch,
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The rows at the last `downgrade`.
+    rows_at_downgrade: BTreeMap<Vec<u8>, Vec<u8>>,
     journal: Vec<(u8, Vec<u8>)>,
     /// Entries that the rows contain.
     in_rows: usize,
@@ -73,6 +75,7 @@ impl Scenario {
             state,
             dispatch,
             rows: BTreeMap::new(),
+            rows_at_downgrade: BTreeMap::new(),
             journal: Vec::new(),
             in_rows: 0,
             sessions: 0,
@@ -224,6 +227,8 @@ impl Scenario {
             ["version"] => self.commit(Body::SchemaActive { queue: QUEUE, version: 0 }),
             ["dropped"] => self.seen.push(format!("dropped {}", self.dropped)),
             ["old", "nodes"] => self.dispatch.allow_rerouting(false),
+            ["downgrade"] => self.downgrade(),
+            ["upgrade"] => self.upgrade(),
             ["verdicts", count] => self.verdicts = count.parse().expect("a number"),
             ["no", "ticks"] | ["ticks"] => self.has_ticks = words == ["ticks"],
             ["filtered"] => self.show_filtered(),
@@ -333,7 +338,7 @@ impl Scenario {
         let text = format!("{name} {} of {whose} after {attempts}", reason.word());
         let properties = source.messages().get(seq).map_or(PLAIN, |facts| facts.properties.of_dead_letter());
         self.dead_letters.push(NamedDeadLetter { name: name.clone(), seq: 0, group, text });
-        self.move_messages(&Origin::Failed { queue, group, seqs: vec![seq] }, &[(name, head(properties))]);
+        self.move_messages(&Origin::Failed { queue, group: dead_letter.settling_group(), seqs: vec![seq] }, &[(name, head(properties))]);
     }
 
     fn show_dead_letters(&mut self) {

@@ -6,6 +6,7 @@
 //! | `version` | another version of the contract becomes active |
 //! | `dropped` | shows how many messages were counted as unmatched and dropped |
 //! | `old nodes` | some node of the cluster cannot read a handover |
+//! | `downgrade`, `upgrade` | a release before 0.1.2 takes the steps in between |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,6 +47,41 @@ fn a_message_that_another_group_has_handled_is_not_unmatched() {
     check("group h; publish a; lease 30s h; ack a; filter g b; letters; dropped; depth", "a; no letters; dropped 0; depth 0");
     check("group h; publish a; lease 30s h; ack a; delete h; filter g b; letters; depth", "a; no letters; depth 0");
     check("group h; publish a; filter g b; lease 30s h; ack a; letters; depth", "a; no letters; depth 0");
+}
+
+#[test]
+fn a_restart_does_not_forget_that_a_group_has_handled_a_message() {
+    for steps in [
+        "publish a; lease 30s h; ack a",
+        "filter h a; publish a; lease 30s h; ack a",
+        "publish a; lease 30s h; ack a; delete h",
+        "publish a; lease 30s h; through h a",
+    ] {
+        for restart in ["crash", "crash; crash; crash", "downgrade; upgrade"] {
+            check(&format!("group h; {steps}; {restart}; filter g b; letters; dropped; depth"), "a; no letters; dropped 0; depth 0");
+        }
+    }
+}
+
+#[test]
+fn a_restart_does_not_take_a_skipped_message_for_a_handled_one() {
+    for steps in ["publish a; seek h end", "filter h x; publish a", "filter h x; publish a; filter h"] {
+        check(&format!("group h; {steps}; crash; crash; filter g b; letters"), A);
+    }
+}
+
+#[test]
+fn a_message_that_another_group_may_have_acknowledged_is_redriven_only_to_the_last_group() {
+    let redrive = "filter g x; letters; filter g; redrive a; lease 30s h; mark; lease 30s";
+    let only_g = "a unmatched of g after 0; mark; a";
+    check(&format!("group h; publish a; downgrade; lease 30s h; ack a; upgrade; crash; crash; {redrive}"), &format!("a; {only_g}"));
+
+    let stale_row = "group h; publish x a; lease 30s h; ack x; downgrade; ack a; upgrade; operator drop x";
+    check(&format!("{stale_row}; {redrive}"), &format!("x; a; {only_g}"));
+
+    let redriven = "group h; publish a; lease 30s h; ack a; operator reject a; redrive a";
+    check(&format!("{redriven}; {redrive}"), &format!("a; {only_g}"));
+    check(&format!("{redriven}; crash; crash; {redrive}"), &format!("a; {only_g}"));
 }
 
 #[test]
@@ -178,6 +214,9 @@ fn in_any_order_of_changes_a_message_is_handled_is_a_dead_letter_or_is_counted_a
         let letters = ledger.take(&mut scenario, "letters".to_owned());
         kept += letters.iter().filter(|letter| letter.contains("unmatched")).count();
         let dead = letters.iter().filter_map(|letter| letter.split(' ').next().map(str::to_owned));
+        let is_acked = |name: &str| ledger.acked.iter().any(|(_, acked)| acked == name);
+        let mut unmatched = letters.iter().filter_map(|letter| Some(letter.split_once(" unmatched")?.0));
+        assert!(!unmatched.any(is_acked), "seed {seed} calls an acknowledged message unmatched, after: {}", ledger.steps.join("; "));
         let ended: BTreeSet<String> = ledger.acked.iter().map(|(_, name)| name.clone()).chain(dead).collect();
         let dropped = ledger.published.difference(&ended).count();
         let (seen, after) = (ledger.take(&mut scenario, "dropped; depth".to_owned()), ledger.steps.join("; "));

@@ -1,6 +1,8 @@
 //! A stored message that the disk has damaged becomes a dead letter with the reason `damaged`. It has no payload, because no consumer may
 //! process a wrong one. The other messages of its queue are still delivered.
 //!
+//! If some groups have already settled the message, each of the others gets a dead letter of its own. A redrive then repeats no work.
+//!
 //! This uses entries that every version reads: the message leaves all groups, and the dead letter arrives. In a cluster the other nodes
 //! have the message, so the node that cannot read it stops and another one leads. A cluster of one node behaves like a single broker.
 
@@ -8,8 +10,9 @@ use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, Origin};
+use qwerq_core::options::Mode;
 use qwerq_core::stored::{Content, Fields};
-use qwerq_core::{Body, DelayedKey, MessageId, Millis, Properties, QueueId, Seq, Space, State};
+use qwerq_core::{Body, DelayedKey, GroupId, MessageId, Millis, Properties, Queue, QueueId, Seq, Space, State};
 
 use crate::limits::DEAD_LETTER_OVERHEAD_BYTES;
 
@@ -45,6 +48,10 @@ impl Shard {
         if self.payloads.damages.is_empty() {
             return Ok(());
         }
+        // Pending acks decide which groups get a dead letter.
+        self.write()?;
+        self.leader.pending.clear();
+
         for ((queue, space, number), damage) in std::mem::take(&mut self.payloads.damages).0 {
             let has_replicas = self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.has_replicas());
             if queue.is_records() {
@@ -126,22 +133,42 @@ pub(crate) fn replacing_entries(state: &State, wall: Millis, id: QueueId, lost: 
         Lost::Live(_) => return steps,
         Lost::Delayed(key) => {
             // It has no position yet, so it gets one, and leaves it in the same batch.
-            steps.push(DamageEntry::Move(Origin::Due { queue: id, keys: vec![key] }, substitute(&queue.name, None, damage, wall)));
+            steps.push(DamageEntry::Move(Origin::Due { queue: id, keys: vec![key] }, substitute(&queue.name, None, None, damage, wall)));
             queue.next_seq()
         }
     };
-    let dead_letter = || substitute(&queue.name, Some(seq), damage, wall);
-    match state.named_dead_letter_queue(queue) {
-        _ if queue.is_dlq() || id.is_records() => steps.push(DamageEntry::Remove(id, seq)),
-        // As an invalid message it stays out of a queue that has a contract.
-        Some(_) => steps.extend([DamageEntry::Remove(id, seq), DamageEntry::Move(Origin::Invalid { queue: id, count: 1 }, dead_letter())]),
-        None => steps.push(DamageEntry::Move(Origin::Failed { queue: id, group: None, seqs: vec![seq] }, dead_letter())),
+    if queue.is_dlq() || id.is_records() {
+        steps.push(DamageEntry::Remove(id, seq));
+        return steps;
+    }
+
+    // As an invalid message it stays out of a named dead letter queue that has a contract.
+    let is_invalid = state.named_dead_letter_queue(queue).is_some();
+    for (group, name) in recipients(queue, seq) {
+        let origin =
+            if is_invalid { Origin::Invalid { queue: id, count: 1 } } else { Origin::Failed { queue: id, group, seqs: vec![seq] } };
+        steps.push(DamageEntry::Move(origin, substitute(&queue.name, Some(seq), name, damage, wall)));
+    }
+    if is_invalid || queue.options.mode == Mode::Stream {
+        steps.push(DamageEntry::Remove(id, seq));
     }
     steps
 }
 
+/// For each dead letter of a damaged message, returns the group that it settles and the value of its [`GROUP`](super::GROUP) header.
+fn recipients(queue: &Queue, seq: Seq) -> Vec<(Option<GroupId>, Option<&str>)> {
+    let waiting: Vec<_> = queue.groups().values().filter(|group| !group.is_settled(seq)).collect();
+    if waiting.len() == queue.groups().len() {
+        vec![(None, None)]
+    } else if waiting.is_empty() {
+        vec![(None, Some(""))]
+    } else {
+        waiting.into_iter().map(|group| (Some(group.id), Some(group.name.as_str()))).collect()
+    }
+}
+
 /// What arrives in place of a damaged message: its id and the time of its publish, as far as these can be read, and what is wrong.
-fn substitute(queue: &str, seq: Option<u64>, damage: &Damage, now: Millis) -> MovedMessage {
+fn substitute(queue: &str, seq: Option<u64>, group: Option<&str>, damage: &Damage, now: Millis) -> MovedMessage {
     let fields = Fields::of(&damage.rest);
     let id = fields.id().map_or_else(|| MessageId::ulid(now, 0, QueueId(0), rand::random()), MessageId);
     // With a later time it would count as a newer message of that id, and hide the records of the groups that have finished it.
@@ -160,7 +187,7 @@ fn substitute(queue: &str, seq: Option<u64>, damage: &Damage, now: Millis) -> Mo
     }
     .encode(&mut stored);
     let cause =
-        Cause { reason: Reason::Damaged.word(), error: &damage.what, stack: "", queue, seq, group: None, attempts: 0, first_at: now, now };
+        Cause { reason: Reason::Damaged.word(), error: &damage.what, stack: "", queue, seq, group, attempts: 0, first_at: now, now };
     let size = cause.append(&mut stored);
     let size = u32::try_from(size).expect("headers are short");
     // The stored form has no ordering key either.

@@ -36,7 +36,7 @@ pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
 pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
 /// The queue whose contract the payload has, if that is neither the queue that holds it nor its source.
 pub(crate) const CONTRACT_QUEUE: &str = "qwerq-contract-queue";
-/// The group that dead-lettered it; absent: no group did.
+/// The group that a redrive returns it to. Absent: all groups. Empty: none, because all groups had settled the message.
 pub(super) const GROUP: &str = "qwerq-group";
 
 /// When it became a dead letter.
@@ -95,7 +95,7 @@ impl Shard {
         for dead_letter in self.log.take_dead_letters() {
             // No group has ended what no filter matches.
             let needs_outcome = dead_letter.reason != Reason::Unmatched && self.state.needs_outcome(dead_letter.queue, dead_letter.seq);
-            by_group.entry((dead_letter.queue, dead_letter.group, needs_outcome)).or_default().push(dead_letter);
+            by_group.entry((dead_letter.queue, dead_letter.settling_group(), needs_outcome)).or_default().push(dead_letter);
         }
         for ((queue, group, needs_outcome), dead_letters) in by_group {
             let mut dead_letters = dead_letters.into_iter().peekable();

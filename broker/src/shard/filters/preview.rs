@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, Bytes};
 use qwerq_contracts::registry::Registry;
 use qwerq_core::dispatch::{GroupKey, Held};
 use qwerq_core::options::Mode;
-use qwerq_core::{Dispatch, Group, Queue, Seq};
+use qwerq_core::{Dispatch, Group, Queue, Seq, State};
 use qwerq_proto::{ErrorCode, wire};
 
 use super::matcher::Matcher;
@@ -66,9 +66,9 @@ impl<'a> Groups<'a> {
     }
 
     /// The groups that would lose a message, and whether it would be left without a group.
-    fn judge(&mut self, dispatch: &Dispatch, seq: Seq, stored: &[u8]) -> (Vec<&'a Group>, bool) {
+    fn judge(&mut self, state: &State, dispatch: &Dispatch, seq: Seq, stored: &[u8]) -> (Vec<&'a Group>, bool) {
         let queue = self.queue;
-        let (mut losers, mut has_group) = (Vec::new(), queue.options.mode == Mode::Stream || dispatch.is_handled(queue.id, seq));
+        let (mut losers, mut has_group) = (Vec::new(), queue.options.mode == Mode::Stream || state.is_handled(queue.id, seq));
         for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
             match self.changed.get(group.name.as_str()).copied().is_none_or(|expression| self.lets_pass(expression, stored)) {
                 true => has_group = true,
@@ -80,7 +80,8 @@ impl<'a> Groups<'a> {
         }
         for group in queue.groups().values().filter(|group| group.is_settled(seq)) {
             let (changed, now) = (self.changed.get(group.name.as_str()).copied(), group.filter().map(|filter| &*filter.expression));
-            let judges = dispatch.would_judge_again(GroupKey { queue: queue.id, group: group.id }, seq, changed.is_some() && now.is_some());
+            let judges =
+                dispatch.would_judge_again(state, GroupKey { queue: queue.id, group: group.id }, seq, changed.is_some() && now.is_some());
             has_group = has_group || (judges && self.lets_pass(changed.or(now).unwrap_or_default(), stored));
         }
         (losers, !has_group)
@@ -116,8 +117,10 @@ impl Shard {
                 }
                 meter.count(0);
             } else if has_filters {
-                let (losers, is_unmatched) =
-                    self.payloads.with(queue.id, seq, |stored| groups.judge(&self.leader.dispatch, seq, stored))?.unwrap_or_default();
+                let (losers, is_unmatched) = self
+                    .payloads
+                    .with(queue.id, seq, |stored| groups.judge(&self.state, &self.leader.dispatch, seq, stored))?
+                    .unwrap_or_default();
                 losers.into_iter().for_each(|group| losses.entry(&group.name).or_default().filtered += 1);
                 effect.unmatched += u64::from(is_unmatched);
                 meter.count(facts.size as usize);

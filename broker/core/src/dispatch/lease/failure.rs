@@ -45,7 +45,7 @@ impl Reason {
 pub struct DeadLetter {
     /// From which queue.
     pub queue: QueueId,
-    /// The group. `None`: the queue has no group, or no group takes the message.
+    /// The group that a redrive returns it to. `None`: the queue has no group, or no group takes the message.
     pub group: Option<GroupId>,
     /// Which message.
     pub seq: Seq,
@@ -59,6 +59,14 @@ pub struct DeadLetter {
     pub attempts: u32,
     /// When the first of them ended.
     pub first_at: Millis,
+}
+
+impl DeadLetter {
+    /// The group for which the move settles the message. `None`: the message leaves all groups, as an unmatched one always does.
+    #[must_use]
+    pub fn settling_group(&self) -> Option<GroupId> {
+        self.group.filter(|_| self.reason != Reason::Unmatched)
+    }
 }
 
 /// How a delivery ended that was not acknowledged.

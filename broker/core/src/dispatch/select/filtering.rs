@@ -267,7 +267,7 @@ impl Dispatch {
             seqs.retain(|seq| filter.leaving.get_mut(seq).is_some_and(|is_proposed| !std::mem::replace(is_proposed, true)));
             seqs.sort_unstable();
             if let Some(context) = Context::of(state, key, now) {
-                seqs.chunks(MESSAGES_PER_ENTRY_MAX).for_each(|seqs| self.propose_for_rejected(context, seqs, proposals));
+                seqs.chunks(MESSAGES_PER_ENTRY_MAX).for_each(|seqs| self.propose_for_rejected(state, context, seqs, proposals));
             }
             self.end_handover(state, key.queue);
         }

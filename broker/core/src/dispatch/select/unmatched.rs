@@ -6,7 +6,8 @@
 //! | it is older than a change of a filter or of the contract, or was a dead letter | It becomes a dead letter. In a `.dlq` it stays. |
 //! | any other | The option `on_unmatched` decides. |
 //!
-//! Nothing here is stored. After a start nobody knows who has handled the older messages, so none of them is dropped or handed over.
+//! The state knows which messages a group has handled. If it is in doubt, the dead letter belongs to the last group alone, so that a redrive
+//! cannot repeat another group's work. Filter changes are not stored, so no message from before a restart is dropped or handed over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,14 +36,12 @@ pub(crate) struct Routing {
 /// The routing history of one queue.
 #[derive(Debug, Default)]
 struct History {
-    /// A group has ended them, by its consumer or by a rule that the user has set. It may also have messages that are gone.
-    handled: IntervalSet,
     /// Messages that must not be dropped when no filter matches.
     kept: IntervalSet,
     /// Neither are the delayed messages below this number.
     kept_delayed_below: u64,
-    /// Messages that any group may have handled: before this start, or before a redrive for another group.
-    doubtful: IntervalSet,
+    /// Messages below this position were published before the last restart, so their former filters are unknown.
+    inherited_below: Seq,
     /// They were handed over since the last change of a filter.
     handed_over: IntervalSet,
 }
@@ -66,7 +65,7 @@ impl History {
 
     fn forget_gone(&mut self, queue: &Queue) {
         // One interval costs nothing.
-        for set in [&mut self.handled, &mut self.kept, &mut self.doubtful, &mut self.handed_over].into_iter().filter(|set| set.len() > 1) {
+        for set in [&mut self.kept, &mut self.handed_over].into_iter().filter(|set| set.len() > 1) {
             set.remove_below(queue.first_seq());
         }
     }
@@ -78,7 +77,7 @@ impl Routing {
         for queue in state.queues().filter(|queue| queue.stored_messages() > 0) {
             routing.note(queue, |history| {
                 history.keep_all(queue);
-                history.doubtful.insert(0..queue.next_seq());
+                history.inherited_below = queue.next_seq();
             });
         }
         routing
@@ -93,18 +92,14 @@ impl Routing {
         }
     }
 
-    #[inline]
-    fn note_handled(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
-        // What a queue's only group has handled is gone.
-        if let Some(queue) = state.queue(queue).filter(|queue| queue.groups().len() > 1) {
-            self.note(queue, |history| history.handled.insert_all(seqs));
-        }
+    /// Whether too little is known about a message to hand it over to a group that has settled it.
+    fn is_doubtful(&self, state: &State, queue: QueueId, seq: Seq) -> bool {
+        state.is_possibly_handled(queue, seq) || self.queues.get(&queue).is_some_and(|history| seq < history.inherited_below)
     }
 
     #[inline]
     pub(crate) fn applied(&mut self, state: &State, applied: &Applied) {
         match applied {
-            Applied::Settled(Settle { queue, seqs, .. }) | Applied::Removed { queue, seqs, .. } => self.note_handled(state, *queue, seqs),
             Applied::Moved { origin, to, first, moved, .. } => self.moved(state, origin, *to, (*first..).zip(moved.iter().copied())),
             Applied::Rerouted(rerouted) => {
                 if let Some(handover) = self.handovers.get_mut(&rerouted.from.queue) {
@@ -122,9 +117,6 @@ impl Routing {
 
     /// `arrived` has the new position of each message, and its index in the origin.
     fn moved(&mut self, state: &State, origin: &Origin, to: QueueId, arrived: impl Iterator<Item = (Seq, usize)>) {
-        if let Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } = origin {
-            self.note_handled(state, *queue, seqs);
-        }
         let Some(queue) = state.queue(to) else { return };
         let kept_delayed_below = self.queues.get(&to).map_or(0, |history| history.kept_delayed_below);
         let is_kept = |at: usize| match origin {
@@ -134,12 +126,7 @@ impl Routing {
         };
         let kept: Vec<Seq> = arrived.filter(|(_, at)| is_kept(*at)).map(|(seq, _)| seq).collect();
         if !kept.is_empty() {
-            self.note(queue, |history| {
-                history.kept.insert_all(&kept);
-                if matches!(origin, Origin::Redriven { only: Some(_), .. }) {
-                    history.doubtful.insert_all(&kept);
-                }
-            });
+            self.note(queue, |history| history.kept.insert_all(&kept));
         }
     }
 }
@@ -150,17 +137,11 @@ impl Dispatch {
         self.routing.may_reroute = is_allowed;
     }
 
-    /// Whether a group is known to have handled a stored message.
-    #[must_use]
-    pub fn is_handled(&self, queue: QueueId, seq: Seq) -> bool {
-        self.routing.queues.get(&queue).is_some_and(|history| history.handled.contains(seq))
-    }
-
     /// Whether a group would evaluate a message again that it has settled, if a change left that without a group. `is_changed`: the change
     /// also replaces or removes the filter of this group.
     #[must_use]
-    pub fn would_judge_again(&self, key: GroupKey, seq: Seq, is_changed: bool) -> bool {
-        let is_doubtful = self.routing.queues.get(&key.queue).is_some_and(|history| history.doubtful.contains(seq));
+    pub fn would_judge_again(&self, state: &State, key: GroupKey, seq: Seq, is_changed: bool) -> bool {
+        let is_doubtful = self.routing.is_doubtful(state, key.queue, seq);
         let Some(live) = self.groups.get(&key).filter(|_| !is_doubtful) else { return false };
         seq >= live.skipped_below && (seq < live.formerly_judged_below || is_changed)
     }
@@ -220,22 +201,19 @@ impl Dispatch {
     }
 
     /// Proposes what becomes of messages that a group's filter has rejected. They are in ascending order, and fit one entry.
-    pub(crate) fn propose_for_rejected(&mut self, context: Context<'_>, seqs: &[Seq], proposals: &mut Vec<Proposal>) {
-        let Context { queue, group, now } = context;
-        let (mut settled, mut dropped) = (seqs.to_vec(), Vec::new());
+    pub(crate) fn propose_for_rejected(&mut self, state: &State, context: Context<'_>, seqs: &[Seq], proposals: &mut Vec<Proposal>) {
+        let Context { queue, group, .. } = context;
+        let (mut settled, mut dropped) = (seqs.to_vec(), 0);
         let (mut rerouted, mut elsewhere) = (BTreeMap::<Vec<GroupId>, Vec<Seq>>::new(), Vec::new());
-        for seq in self.without_group(context, seqs) {
-            let (takers, history) = (self.takers(context, seq), self.routing.queues.get(&queue.id));
+        for seq in self.without_group(state, context, seqs) {
+            let (takers, history) = (self.takers(state, context, seq), self.routing.queues.get(&queue.id));
             let is_kept = history.is_some_and(|history| history.kept.contains(seq));
             if self.routing.may_reroute && (!takers.is_empty() || queue.is_dlq()) {
                 rerouted.entry(takers).or_default().push(seq);
             } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq) {
-                let (reason, error) = (Reason::Unmatched, "it matches the filter of no group".to_owned());
-                let dead_letter =
-                    DeadLetter { queue: queue.id, group: None, seq, reason, error, stack: String::new(), attempts: 0, first_at: now };
-                proposals.push(Proposal::DeadLetter(Box::new(dead_letter)));
+                proposals.push(Proposal::DeadLetter(Box::new(unmatched_dead_letter(state, context, seq))));
             } else {
-                dropped.push(seq);
+                dropped += 1;
                 continue;
             }
             elsewhere.push(seq);
@@ -245,18 +223,15 @@ impl Dispatch {
             self.routing.handovers.entry(queue.id).or_default().proposed += 1;
             proposals.push(Proposal::Reroute(Box::new(Rerouted { from: Settle { queue: queue.id, group: group.id, seqs }, to })));
         }
-        if !dropped.is_empty() && queue.groups().len() > 1 {
-            self.routing.note(queue, |history| history.handled.insert_all(&dropped));
-        }
         settled.retain(|seq| elsewhere.binary_search(seq).is_err());
         if !settled.is_empty() {
             let group = GroupKey { queue: queue.id, group: group.id };
-            proposals.push(Proposal::FilterOut { group, seqs: settled, unmatched: dropped.len() as u64 });
+            proposals.push(Proposal::FilterOut { group, seqs: settled, unmatched: dropped });
         }
     }
 
     /// Those of the messages that no group has handled, and that no other group waits for.
-    fn without_group(&self, Context { queue, group, .. }: Context<'_>, seqs: &[Seq]) -> Vec<Seq> {
+    fn without_group(&self, state: &State, Context { queue, group, .. }: Context<'_>, seqs: &[Seq]) -> Vec<Seq> {
         if queue.options.mode == Mode::Stream {
             return Vec::new();
         }
@@ -269,15 +244,14 @@ impl Dispatch {
                 return left;
             }
         }
-        left.retain(|seq| !self.is_handled(queue.id, *seq));
+        left.retain(|seq| !state.is_handled(queue.id, *seq));
         left
     }
 
     /// The other groups that may have settled such a message by a former filter.
-    fn takers(&self, Context { queue, group, .. }: Context<'_>, seq: Seq) -> Vec<GroupId> {
-        let may_move =
-            |history: &History| history.kept.contains(seq) && !history.doubtful.contains(seq) && !history.handed_over.contains(seq);
-        if !self.routing.queues.get(&queue.id).is_some_and(may_move) {
+    fn takers(&self, state: &State, Context { queue, group, .. }: Context<'_>, seq: Seq) -> Vec<GroupId> {
+        let may_move = |history: &History| history.kept.contains(seq) && !history.handed_over.contains(seq);
+        if !self.routing.queues.get(&queue.id).is_some_and(may_move) || self.routing.is_doubtful(state, queue.id, seq) {
             return Vec::new();
         }
         let has_changed = |id: &GroupId| {
@@ -286,4 +260,15 @@ impl Dispatch {
         };
         queue.groups().keys().copied().filter(|id| *id != group.id && has_changed(id)).collect()
     }
+}
+
+/// The dead letter of a message that the filter of its last group has rejected.
+fn unmatched_dead_letter(state: &State, Context { queue, group, now }: Context<'_>, seq: Seq) -> DeadLetter {
+    let (group, error) = if state.is_possibly_handled(queue.id, seq) {
+        (Some(group.id), "it does not match the filter of its group, and other groups may have acknowledged it")
+    } else {
+        (None, "it matches the filter of no group")
+    };
+    let error = error.to_owned();
+    DeadLetter { queue: queue.id, group, seq, reason: Reason::Unmatched, error, stack: String::new(), attempts: 0, first_at: now }
 }

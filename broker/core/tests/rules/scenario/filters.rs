@@ -43,6 +43,21 @@ impl Scenario {
         }
     }
 
+    pub(super) fn downgrade(&mut self) {
+        self.checkpoint();
+        self.rows_at_downgrade = self.rows.clone();
+    }
+
+    /// Restarts with the rows of handled messages as they were at the downgrade, because an older release does not update them.
+    pub(super) fn upgrade(&mut self) {
+        self.checkpoint();
+        // A scenario has no other rows of this kind.
+        let is_of_handled_messages = |key: &[u8]| key.starts_with(b"F");
+        self.rows.retain(|key, _| !is_of_handled_messages(key));
+        self.rows.extend(std::mem::take(&mut self.rows_at_downgrade).into_iter().filter(|(key, _)| is_of_handled_messages(key)));
+        self.crash();
+    }
+
     /// All leases that were granted.
     pub(crate) fn leases(&self) -> &[Lease] {
         &self.leases

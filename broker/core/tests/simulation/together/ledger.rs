@@ -31,6 +31,10 @@ pub(super) enum Meaning {
     Filtered {
         unmatched: u64,
     },
+    /// An unmatched message becomes a dead letter of this group, or of all groups.
+    Unmatched {
+        group: Option<GroupId>,
+    },
     /// An attempt ends. A snooze says until when, and which attempt is next.
     Returned {
         place: Place,

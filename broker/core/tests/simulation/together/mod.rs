@@ -3,6 +3,7 @@
 //! This file is what publishers, consumers and operators do. `shard.rs` writes and applies their entries, and `ledger.rs` checks that no
 //! message, record or last step is lost or doubled. All messages go to `work`, which may name `failed` for its dead letters.
 
+mod acks;
 mod ledger;
 mod shard;
 
@@ -19,6 +20,7 @@ use qwerq_core::{
 };
 
 use crate::random::Random;
+use acks::Acks;
 use ledger::{Ledger, Meaning, Name, Published, stored};
 use shard::Written;
 
@@ -39,6 +41,7 @@ struct World {
     pending: Pending,
     unique_keys: UniqueKeys,
     ledger: Ledger,
+    acks: Acks,
     batch: Vec<Written>,
     under_way: VecDeque<Vec<Written>>,
     /// The entries since the last checkpoint.
@@ -99,6 +102,7 @@ impl World {
             pending: Pending::default(),
             unique_keys: UniqueKeys::default(),
             ledger: Ledger::default(),
+            acks: Acks::default(),
             batch: Vec::new(),
             under_way: VecDeque::new(),
             journal: Vec::new(),
@@ -265,6 +269,7 @@ impl World {
         self.dispatch.close_pull(key);
         for delivery in &deliveries {
             self.ledger.check_delivery(self.now, group.group, delivery);
+            self.acks.check_delivery(group.group, delivery.seq);
             self.touch(group.queue, delivery.seq);
         }
         deliveries
@@ -323,7 +328,8 @@ impl World {
         let (holder, to) = self.any(&[("work.dlq", WORK), ("failed", WORK), ("failed.dlq", FAILED)]);
         let Some(from) = self.state.queue_named(holder).map(|queue| queue.id).filter(|_| self.has_room) else { return };
         let Some(seq) = self.message(from).filter(|seq| from != FAILED || !self.strays.contains(seq)) else { return };
-        let only = (to == WORK && self.dice.one_in(2)).then(|| self.group(WORK).group);
+        let chosen = (to == WORK && self.dice.one_in(2)).then(|| self.group(WORK).group);
+        let only = if self.dice.one_in(2) { self.acks.group_of(from, seq) } else { chosen };
         if to == FAILED {
             self.strays.insert(self.queue(FAILED).next_seq());
             self.ledger.note("a dead letter of a dead letter is redriven", true);

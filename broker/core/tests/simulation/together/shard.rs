@@ -102,12 +102,15 @@ impl World {
         }
     }
 
-    fn write_dead_letter(&mut self, &DeadLetter { queue, group, seq, reason, .. }: &DeadLetter) {
+    fn write_dead_letter(&mut self, dead_letter: &DeadLetter) {
+        let DeadLetter { queue, seq, reason, .. } = *dead_letter;
+        let group = dead_letter.settling_group();
         match (group, self.queue(queue).messages().get(seq)) {
             (Some(group), Some(_)) => self.end(queue, group, seq, Outcome::DeadLettered),
             (None, Some(facts)) => {
                 assert_eq!(reason, Reason::Unmatched, "each queue has a group");
                 self.write_move(&Origin::Failed { queue, group, seqs: vec![seq] }, facts.size, facts.properties.of_dead_letter());
+                self.batch.last_mut().expect("it was just written").meaning = Meaning::Unmatched { group: dead_letter.group };
             }
             (_, None) => {}
         }
@@ -233,6 +236,7 @@ impl World {
                 self.unique_keys.stored(self.state.queue(WORK).expect("it has got the message"), [*key, 0], id_of(*name), *first);
             }
             self.ledger.after(&self.state, &meaning, &applied);
+            self.acks.applied(&meaning, &applied);
             self.journal.push((kind, payload));
         }
         self.unique_keys.tidy(&self.state);
@@ -262,6 +266,10 @@ impl World {
             self.arrive();
         }
         (self.batch, self.under_way, self.pending, self.postponed, self.unique_keys, self.untouched) = Default::default();
+        // Sometimes the last checkpoint is that of an older release, which lacks the rows of handled messages. Only those begin with `F` here.
+        if self.dice.one_in(4) {
+            self.rows.retain(|key, _| !key.starts_with(b"F"));
+        }
         self.state = State::default();
         self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
         self.state.loaded();

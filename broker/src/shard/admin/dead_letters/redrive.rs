@@ -343,7 +343,10 @@ impl Admin<'_> {
         let queue = self.state().queue(to).expect("just looked up");
         let group = header(dead_letter, GROUP).filter(|_| !for_all_groups);
         let only = group
-            .map(|group| group_of(self.state(), &queue.name, group).map(|(_, id)| id))
+            .map(|group| match group {
+                "" => Err(ErrorCode::InvalidArgument.with("all groups had finished this message before it was damaged")),
+                group => group_of(self.state(), &queue.name, group).map(|(_, id)| id),
+            })
             .transpose()
             .map_err(|error| wire::Error { message: format!("{}; redrive for all groups or to another queue", error.message), ..error })?;
         let schema_version = self.check_dead_letter(queue, dead_letter)?;

@@ -166,11 +166,11 @@ impl FindJob {
             Purpose::Status { .. } if !has_id => None,
             Purpose::Status { group, .. } => {
                 let ended_by = match shelf {
-                    Shelf::Queue => "",
-                    Shelf::NamedDeadLetters | Shelf::OwnDeadLetters => fields.header(GROUP).unwrap_or_default(),
-                    Shelf::Records => Record::decode(stored).ok()?.group,
+                    Shelf::Queue => None,
+                    Shelf::NamedDeadLetters | Shelf::OwnDeadLetters => fields.header(GROUP),
+                    Shelf::Records => Some(Record::decode(stored).ok()?.group).filter(|group| !group.is_empty()),
                 };
-                (group.is_empty() || ended_by.is_empty() || ended_by == group.as_str()).then_some("id")
+                (group.is_empty() || ended_by.is_none_or(|ended_by| ended_by == group)).then_some("id")
             }
         }
     }

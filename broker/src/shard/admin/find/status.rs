@@ -68,7 +68,7 @@ impl Admin<'_> {
             entries.extend(self.entries(job.queue, hit, Groups::One(&group))?);
             meter.count(hit.bytes);
         }
-        // After a start, a dead letter that no group has made may be of a message that this group has acknowledged.
+        // Releases before 0.1.2 wrote dead letters without a group even for messages that some group had acknowledged.
         if entries.iter().any(|entry| entry.outcome == outcome::ACKNOWLEDGED) {
             entries.retain(|entry| entry.state != state::DEAD_LETTER || !entry.group.is_empty());
         }

@@ -77,7 +77,8 @@ impl Admin<'_> {
             Some(group) if takes(group) => return Ok(()),
             None if queue.options.mode == Mode::Stream || queue.groups().is_empty() || groups.any(takes) => return Ok(()),
             Some(group) => format!(
-                "it does not match the filter of group `{}`, so it stays a dead letter; change the filter, or redrive for all groups",
+                "it does not match the filter of group `{}`, so it stays a dead letter; change the filter, or redrive for all groups, \
+                 which includes those that have acknowledged it",
                 group.name
             ),
             None => format!("it matches the filter of no group of `{name}`, so it stays a dead letter; change a filter first"),
