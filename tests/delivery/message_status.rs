@@ -135,13 +135,23 @@ fn each_group_has_its_own_status() {
     raw.ack(&of_a);
     raw.settle(Opcode::Reject, &of_b, because("no card"));
     let seen = ["a", "b", "c", ""].map(|group| in_group(&mut raw, &id, group).unwrap_or_else(|error| error));
-    assert_eq!(seen, ["finished", "dead-letter", "group-not-found", "group-required"]);
+    assert_eq!(seen, ["finished", "dead-letter", "group-not-found", "finished"]);
 
     // The copy of a redrive is only for the group that has failed.
     let letters = Some(wire::DeadLetters { queue: "q".to_owned(), ..wire::DeadLetters::default() });
     let _: wire::Redriven = raw.ask(Opcode::Redrive, &wire::Redrive { letters, ..wire::Redrive::default() }, Opcode::Redriven);
     let of_a = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
     assert_eq!((&*of_a.expect("it was acknowledged").outcome, in_group(&mut raw, &id, "b")), ("acknowledged", Ok("waiting".to_owned())));
+}
+
+#[test]
+fn without_a_group_the_status_is_that_of_default_or_else_of_the_oldest_group() {
+    let (_broker, mut raw) = start(keeping());
+    let id = publish(&mut raw, "q", plain());
+    for (new_group, expected) in [("billing", "billing"), ("audit", "billing"), ("default", "default")] {
+        fetch(&mut raw, "q", new_group);
+        assert_eq!(status_with(&mut raw, waiting("q", &id)).expect("it is in flight").group, expected);
+    }
 }
 
 #[test]

@@ -81,7 +81,7 @@ type Status struct {
 }
 
 // Status says where the newest message with that id stands. An unknown id is no error. Of the options only Group counts; without it the status is about
-// the queue's only group, or else about "default". It first waits for the results of what this client has submitted to the queue.
+// "default", or else about the queue's oldest group. It first waits for the results of what this client has submitted to the queue.
 func (c *Client) Status(ctx context.Context, queue string, id MessageID, options ...ConsumeOption) (Status, error) {
 	if err := c.afterEarlierPublishes(ctx, queue); err != nil {
 		return Status{}, err

@@ -128,8 +128,8 @@ def test_a_status_is_about_one_group() -> None:
         queue.fetch(group="a")[0].ack()
         assert queue.wait(id, PATIENCE, group="a") is None
         assert queue.status(id, group="b").state == "waiting"
-        with pytest.raises(qwerq.RefusedError, match="group-required"):
-            queue.status(id)
+        assert queue.status(id).group == "a"
+        assert queue.wait(id, PATIENCE) is None
 
 
 def test_a_unique_key_is_queued_once_and_the_longest_delay_holds() -> None:

@@ -107,12 +107,13 @@ test("a_status_is_about_one_group", async (t) => {
   const { client } = await connected(t);
   const { options } = await client.admin.createQueue("grouped", { keepFinishedMs: 60_000n, keepFinishedBytes: 1n << 26n });
   assert.deepEqual([options?.keepFinishedMs, options?.keepFinishedBytes], [60_000n, 1n << 26n]);
-  await Promise.all(["a", "b"].map((group) => client.admin.createGroup("grouped", group)));
+  await client.admin.createGroup("grouped", "a");
+  await client.admin.createGroup("grouped", "b");
   const { id } = await client.publish("grouped", Uint8Array.of(1));
   await (await client.fetch("grouped", { group: "a" }))[0]?.ackConfirmed();
   assert.equal(await client.wait("grouped", id, PATIENCE_MS, { group: "a" }), undefined);
   assert.equal((await client.status("grouped", id, { group: "b" })).state, "waiting");
-  await assert.rejects(client.status("grouped", id), { code: "group-required" });
+  assert.equal((await client.status("grouped", id)).group, "a");
 });
 
 test("a_unique_key_is_queued_once_and_the_longest_delay_holds", async (t) => {

@@ -114,7 +114,7 @@ fn size(tracked: &wire::Tracked) -> usize {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct MessageStatusQuery {
-    /// The consumer group. Default: the queue's only group, or else `default`.
+    /// The consumer group. Default: `default` if the queue has that group, or else its oldest group.
     group: Option<String>,
 }
 

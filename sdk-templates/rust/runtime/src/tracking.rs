@@ -164,11 +164,11 @@ fn question(queue: &str, id: MessageId, group: Option<&str>, waits: bool) -> wir
 }
 
 impl Client {
-    /// Where the newest message with that id stands. Without `group` it is about the queue's only group, or else about `default`. It
+    /// Where the newest message with that id stands. Without `group` it is about `default`, or else about the queue's oldest group. It
     /// first waits for the results of what this client has submitted to the queue.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-required`, `group-not-found`, `unsupported` if the broker is too old. An unknown id is no error.
+    /// `queue-not-found`, `group-not-found`, `unsupported` if the broker is too old. An unknown id is no error.
     pub async fn message_status(&self, queue: &str, id: MessageId, group: Option<&str>) -> Result<MessageStatus, Error> {
         self.after_earlier_publishes(queue).await;
         self.ask(op::MessageStatus, &question(queue, id, group, false)).await.map(MessageStatus::of)

@@ -11,7 +11,6 @@ const PARTS_MAX = 100_000;
 
 // The numbers of error codes.
 const NOT_FOUND = 1033;
-const GROUP_REQUIRED = 1006;
 const FAILED = 1038;
 
 /** Stores an item under that id. Throws a RefusedError for options that no broker takes together, and for a broken value rule that is checked. */
@@ -64,10 +63,7 @@ function bound(queue: MemoryQueue, { delayKey, id, index }: NonNullable<PublishI
 /** Every queue keeps its records. Throws a RefusedError where a broker answers with one. */
 export function statusAnswer(queue: MemoryQueue, { id, group: named, waits }: MessageStatus): Fields<typeof MessageStatusResponseSchema> {
   const { groups } = queue;
-  const group = named || (groups.length > 1 ? "default" : (groups[0] ?? ""));
-  if (named === "" && groups.length > 1 && !groups.includes(group)) {
-    throw new RefusedError("group-required", `the queue has the groups ${groups.join(", ")}; name one`, { number: GROUP_REQUIRED });
-  }
+  const group = named || (groups.includes("default") ? "default" : (groups[0] ?? ""));
   const job = queue.find(id, group);
   if (waits && job === "unknown") {
     throw new RefusedError("message-not-found", `the queue has no message ${formatId(id)}`, { number: NOT_FOUND });

@@ -17,7 +17,7 @@ const LAST_ANSWER_MS = 250;
 
 /** Which group is meant. */
 export interface StatusOptions {
-  /** Absent: the queue's only group, or else `default`. */
+  /** Absent: `default` if the queue has that group, or else its oldest group. */
   group?: string;
   /** Ends the waiting. The message is not affected. */
   signal?: AbortSignal;

@@ -40,19 +40,18 @@ impl Admin<'_> {
 
     /// The name of the group that a request means. A queue without groups keeps its messages for the first one, whatever its name.
     fn group_asked_for(&self, queue: &Queue, given: &str) -> Result<String, wire::Error> {
-        let mut groups = queue.groups().values();
-        match (groups.next(), groups.next()) {
-            (None, _) if given.is_empty() => Ok(String::new()),
-            (None, _) => check_name("group", given).map(|()| given.to_owned()),
-            _ if !given.is_empty() => group_of(self.state(), &queue.name, given).map(|_| given.to_owned()),
-            (Some(only), None) => Ok(only.name.clone()),
-            _ if queue.group(DEFAULT_GROUP).is_some() => Ok(DEFAULT_GROUP.to_owned()),
-            _ => {
-                let (name, groups) = (&queue.name, queue.groups().len());
-                let text = format!("queue `{name}` has {groups} groups, and a message has a status in each; name the group");
-                Err(ErrorCode::GroupRequired.with(text).detail("queue", name))
-            }
+        if given.is_empty() {
+            // Groups are ordered by their ids, which rise with each new group.
+            let group = queue.group(DEFAULT_GROUP).or_else(|| queue.groups().values().next());
+            return Ok(group.map(|group| group.name.clone()).unwrap_or_default());
         }
+
+        if queue.groups().is_empty() {
+            check_name("group", given)?;
+        } else {
+            group_of(self.state(), &queue.name, given)?;
+        }
+        Ok(given.to_owned())
     }
 
     /// The reply, from what the job has found.
