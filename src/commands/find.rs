@@ -119,7 +119,7 @@ fn not_found(value: &str, queues: &[QueueInfo], notes: Vec<String>) -> Failure {
         [only] => format!("queue {}", only.name),
         _ => counted(queues.len() as u64, "queue", "queues"),
     };
-    let failure = Failure::failed(format!("message-not-found: nothing in {place} has the id, field or ordering key `{}`", excerpt(value)));
+    let failure = Failure::failed(format!("message-not-found: nothing in {place} matches `{}`", excerpt(value)));
     notes
         .into_iter()
         .fold(failure, Failure::context)

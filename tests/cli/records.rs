@@ -227,3 +227,14 @@ fn a_contract_with_a_result_is_registered_checked_and_listed() {
     contains_all(&run(&broker, "contract list"), &["t.Line (result)"]);
     assert_eq!(json(&broker, "contract list")[0]["result_type"], "t.Line");
 }
+
+#[test]
+fn find_says_when_it_searched_a_field_instead_of_the_ordering_key() {
+    let (broker, _) = shop();
+    run(&broker, r#"publish orders {"id":"4711"} --key chen"#);
+    let searched = ["by the field `id`", "by ordering key only where that field is empty", "qwer-q explain orders --key KEY"];
+
+    let error = fails(&broker, 1, &words("find chen"));
+    contains_all(&error, &[&["nothing in queue orders matches `chen`"], &searched[..]].concat());
+    contains_all(&ask(broker.http, "GET", "/api/v1/find?value=chen", &[], b"").ok()["notes"].to_string(), &searched);
+}

@@ -16,6 +16,8 @@ pub struct Findings {
     reaches: Vec<Vec<String>>,
     /// The queues in which a finished message leaves no trace.
     without_records: Vec<String>,
+    /// The queues that were searched by a field instead of the ordering key, each with that field.
+    by_field: Vec<(String, String)>,
 }
 
 impl Findings {
@@ -42,6 +44,9 @@ impl Findings {
 
     /// Adds the reply of one queue.
     pub fn add(&mut self, queue: &wire::QueueInfo, found: wire::Found) {
+        if !found.find_by.is_empty() {
+            self.by_field.push((queue.name.clone(), found.find_by));
+        }
         if !found.messages.is_empty() {
             self.notes.extend(found.notes);
         } else if found.records.is_some() {
@@ -62,16 +67,17 @@ impl Findings {
     }
 
     /// The messages with their queues, the oldest publish first, and sentences for people. Without a message they say how far back the
-    /// records reach, or how to switch them on.
+    /// records reach, or how to switch them on, and which ordering keys were not searched.
     #[must_use]
     pub fn end(self) -> (Vec<(String, wire::Tracked)>, Vec<String>) {
-        let Findings { mut messages, mut notes, reaches, without_records } = self;
+        let Findings { mut messages, mut notes, reaches, without_records, by_field } = self;
         messages.sort_by_key(|(_, tracked)| tracked.message.as_ref().map(|message| message.published_at_ms));
         if messages.is_empty() {
             let others = reaches.len().saturating_sub(NAMED_MAX);
             notes.extend(reaches.into_iter().take(NAMED_MAX).flatten());
             notes.extend((others > 0).then(|| format!("`qwer-q queue info QUEUE` says how far back the records of {others} more reach")));
             notes.extend(no_records(&without_records));
+            notes.extend(unsearched_keys(&by_field));
         }
         (messages, notes)
     }
@@ -89,4 +95,15 @@ fn no_records(queues: &[String]) -> Option<String> {
         _ => (format!("{} queues keep", queues.len()), "QUEUE"),
     };
     Some(format!("{subject} no records of finished messages; {}", Findings::advice(example)))
+}
+
+fn unsearched_keys(by_field: &[(String, String)]) -> Option<String> {
+    let (searched, example) = match by_field {
+        [] => return None,
+        [(queue, field)] => (format!("queue `{queue}` was searched by message id and by the field `{field}`"), queue.as_str()),
+        _ => (format!("{} queues were searched by message id and by their `find_by` field", by_field.len()), "QUEUE"),
+    };
+    Some(format!(
+        "{searched}, and by ordering key only where that field is empty; `qwer-q explain {example} --key KEY` looks up an ordering key"
+    ))
 }
