@@ -11,6 +11,8 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::json;
 
 use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, done};
+use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::report::skipped;
 
@@ -254,4 +256,31 @@ fn prometheus_takes_the_configuration() {
     let file = crate::support::root().join("docs/monitoring/prometheus.yml");
     let checked = Command::new("promtool").args(["check", "config", "--syntax-only"]).arg(file).output().expect("it is installed");
     assert!(checked.status.success(), "{checked:?}");
+}
+
+#[test]
+fn a_deleted_queue_leaves_no_series() {
+    const CONTRACT: &str = r#"syntax = "proto3"; package shop; import "buf/validate/validate.proto";
+        message Order { string id = 1 [(buf.validate.field).string.min_len = 1]; }"#;
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("order.proto");
+    fs::write(&file, CONTRACT).expect("it is writable");
+
+    for queue in ["trial", "orders"] {
+        done(&broker, &["queue", "create", queue, "--rules", "warn"]);
+        done(&broker, &["contract", "register", queue, "-p", &file.to_string_lossy(), "-m", "shop.Order"]);
+        let items = [&b"\xff\xff"[..], b""].map(|payload| wire::PublishItem { payload: payload.into(), ..wire::PublishItem::default() });
+        let contract = vec![7; 32].into();
+        raw.publish(&wire::Publish { queue: queue.to_owned(), items: items.into(), contract, ..wire::Publish::default() });
+    }
+    let series = |queue: &str| scrape(&broker).lines().filter(|line| line.contains(&format!("queue=\"{queue}\""))).collect::<String>();
+    let families = ["qwerq_validation_failures_total", "rule_warnings", "unknown_contract"];
+    contains_all(&series("trial"), &families);
+
+    done(&broker, &["queue", "delete", "trial", "--yes"]);
+    until("its series are gone", || series("trial").is_empty());
+    contains_all(&series("orders"), &families);
+    assert_eq!(series("_deleted"), "");
 }

@@ -13,6 +13,9 @@ pub(super) const QUEUES_MAX: usize = 1_000;
 /// Stands for all queues that are not told apart. No queue has this name: names begin with a letter or a digit.
 pub(super) const OTHER: &str = "_other";
 
+/// Holds the counts of deleted queues, so that sums over all queues never decrease. It has no series of its own.
+pub const DELETED_QUEUES: &str = "_deleted";
+
 /// Counts of refusals by code.
 #[derive(Debug)]
 pub(super) struct ErrorCounts {
@@ -52,6 +55,14 @@ impl Violations {
         let queue = excerpt(queue);
         let queue = if queues.len() < QUEUES_MAX || queues.contains_key(&queue) { queue } else { OTHER.into() };
         *queues.entry(queue).or_default().entry(code.name()).or_default() += 1;
+    }
+
+    /// Moves the counts of a queue to [`DELETED_QUEUES`].
+    pub(super) fn forget(&self, queue: &str) {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        for (code, count) in queues.remove(&excerpt(queue)).unwrap_or_default() {
+            *queues.entry(DELETED_QUEUES.into()).or_default().entry(code).or_default() += count;
+        }
     }
 
     /// Queue, code and count.

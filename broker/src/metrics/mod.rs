@@ -23,6 +23,7 @@ use crate::system::past;
 
 pub use call_outcome::CallOutcome;
 pub use denied::{Denials, Denied, is_denial};
+pub use error_counts::DELETED_QUEUES;
 use error_counts::{ErrorCounts, Violations};
 pub use figures::{Activity, GroupFigures, GroupsOf, Occurrences, QueueStats, Stats};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
@@ -290,12 +291,15 @@ impl Metrics {
         self.refusals.refused_lately(now_ms())
     }
 
-    /// Forgets the refusals of a queue that was deleted.
-    pub(crate) fn forget_refusals(&self, queue: &str) {
+    /// Forgets the refusals and the metric series of a queue that was deleted.
+    pub(crate) fn forget_queue(&self, queue: &str) {
         self.refusals.forget(queue);
+        self.violations.forget(queue);
+        self.unknown_contracts.forget(queue);
+        self.rule_warnings.forget(queue);
     }
 
-    /// The same for queues that another leader has deleted. `created_at` says when a queue was created, if it exists.
+    /// Forgets the refusals of queues that another leader has deleted. `created_at` says when a queue was created, if it exists.
     pub(crate) fn forget_refusals_of_deleted(&self, created_at: impl Fn(&str) -> Option<u64>) {
         self.refusals.forget_deleted(created_at);
     }

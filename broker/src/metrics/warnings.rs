@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
-use super::error_counts::{OTHER, QUEUES_MAX};
+use super::error_counts::{DELETED_QUEUES, OTHER, QUEUES_MAX};
 use super::refusals::field_of;
 use super::{Metrics, Outcome, Refusal, Sent};
 
@@ -50,6 +50,14 @@ impl Warnings {
         };
         queues.insert(key.to_owned(), Seen { messages: so_far, warned: Instant::now() });
         Some(so_far)
+    }
+
+    /// Moves the count of a queue to [`DELETED_QUEUES`].
+    pub(super) fn forget(&self, queue: &str) {
+        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(seen) = queues.remove(queue) {
+            queues.entry(DELETED_QUEUES.to_owned()).or_insert(Seen { messages: 0, ..seen }).messages += seen.messages;
+        }
     }
 
     /// Each queue with its count.

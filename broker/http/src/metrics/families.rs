@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use qwerq_broker::front_end::ClusterStatus;
-use qwerq_broker::metrics::{CallOutcome, Metrics, QueueStats, Stats, Transport};
+use qwerq_broker::metrics::{CallOutcome, DELETED_QUEUES, Metrics, QueueStats, Stats, Transport};
 
 use super::cluster::{self, Leaders};
 use super::page::{Page, plain, seconds, seconds_of_ms};
@@ -86,7 +86,7 @@ fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool
     if is_labelled {
         let is_shown = |queue: &str| !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == *queue);
         metrics.violations(|queue, code, count| {
-            if is_shown(queue) {
+            if queue != DELETED_QUEUES && is_shown(queue) {
                 page.sample(VIOLATIONS, &[("queue", queue), ("code", code)], count);
             }
         });
@@ -114,7 +114,7 @@ fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool
         if !is_labelled {
             counts = vec![(ALL.to_owned(), counts.iter().map(|(_, count)| count).sum())];
         }
-        for (queue, count) in counts {
+        for (queue, count) in counts.into_iter().filter(|(queue, _)| queue != DELETED_QUEUES) {
             page.sample(name, &[("queue", &queue)], count);
         }
     }

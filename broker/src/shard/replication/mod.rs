@@ -230,6 +230,13 @@ impl Shard {
             if let Body::Token { name, .. } = &body {
                 tokens.push(name.clone());
             }
+            // A former leader still has the metrics that it counted.
+            if let Body::QueueDeleted { queue } = &body
+                && let Some(queue) = self.state.queue(*queue)
+            {
+                self.parts.metrics.forget_queue(&queue.name);
+                self.activities.forget(queue.id);
+            }
             let base = appended.position(at);
             let locate = |range: &_| Location::within(base, &payload, range);
             apply_entry(&mut self.state, &mut self.payloads.locations, now, body, locate);

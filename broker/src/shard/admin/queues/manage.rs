@@ -108,7 +108,7 @@ impl Admin<'_> {
         self.commit_alone(Body::QueueDeleted { queue })?;
         self.note_removal(requester, name, "a queue was deleted");
         self.forget_activity(queue);
-        self.parts().metrics.forget_refusals(name);
+        self.parts().metrics.forget_queue(name);
         self.parts().registry.remove(name);
         self.parts().policies.set(name, None);
         self.end_subscriptions();
