@@ -13,6 +13,7 @@ use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
 use crate::support::http::{Answer, ask};
+use crate::support::memory::own_bytes;
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -295,4 +296,22 @@ fn restored_data_takes_what_the_check_has_said_and_little_more_than_the_backup()
     assert!(all <= said && store < file.len() as u64 * 103 / 100, "{store} and {all} of {said}");
     let restored = Broker::start_by(Vec::new(), home.path().to_owned());
     assert_eq!(rest(&restored, "", "GET", "/queues/orders", &Value::Null).ok()["depth"], 1_024);
+}
+
+#[test]
+fn repeated_backups_reuse_their_memory() {
+    // This is glibc's limit on two cores.
+    let broker = Broker::start_with(&[], &[("MALLOC_ARENA_MAX", "16")]);
+    let mut raw = Raw::hello(broker.address);
+    for _ in 0..10 {
+        raw.publish_payloads("q", &[&[b'.'; 500][..]; 1_000]);
+    }
+    let memory_after = |backups: usize| {
+        (0..backups).for_each(|_| drop(done(&broker, &["backup", "--to", "/dev/null"])));
+        own_bytes(&broker)
+    };
+
+    let before = memory_after(2);
+    let after = memory_after(14);
+    assert!(after < before + (20 << 20), "{before} bytes grew to {after}");
 }

@@ -33,6 +33,7 @@ mod replication;
 mod schedules;
 mod start;
 mod storage;
+mod task_thread;
 #[cfg(test)]
 mod tests;
 mod timers;

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, sync_channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,6 +18,7 @@ use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::runtime;
 use crate::session::Requester;
 use crate::shard::connections::reply;
+use crate::shard::task_thread::TaskThread;
 use crate::shard::{Command, Fault, Shard};
 use crate::store::{Snapshot, StoreError};
 
@@ -34,6 +34,8 @@ pub(in crate::shard) struct Backups {
     running: Option<Running>,
     /// Why the last one has ended, if its client has not been told yet.
     failed: Option<(SessionId, wire::Error)>,
+    /// All backups share one thread. glibc may give each new thread another arena, and each arena retains the freed buffers.
+    thread: TaskThread,
 }
 
 struct Running {
@@ -60,11 +62,12 @@ enum Stage {
     Sent,
 }
 
-/// The thread that reads the snapshot. Dropping this ends it.
+/// The task that reads the snapshot. Dropping this ends it.
 struct Reading {
     /// Each part comes with whether it is the last one.
     parts: Option<Receiver<Result<(Bytes, bool), StoreError>>>,
-    thread: Option<JoinHandle<()>>,
+    /// Disconnects when the task has released the snapshot.
+    released: Receiver<()>,
     /// Segments of the journal in which the snapshot has messages.
     kept: BTreeSet<u32>,
 }
@@ -167,7 +170,8 @@ impl Shard {
         let Some(running) = &mut self.leader.backups.running else { return };
         let Stage::Checkpointing(manifest) = &running.stage else { return };
         let snapshot = self.store.snapshot().map(|snapshot| snapshot.beside(self.payloads.journal())).map_err(|error| error.to_string());
-        match snapshot.and_then(|snapshot| Reading::begin(manifest.clone(), snapshot, kept.clone(), self.parts.back.clone())) {
+        let thread = &mut self.leader.backups.thread;
+        match snapshot.and_then(|snapshot| Reading::begin(thread, manifest.clone(), snapshot, kept.clone(), self.parts.back.clone())) {
             Ok(reading) => running.stage = Stage::Reading(reading),
             Err(why) => self.fail_backup(unreadable(&why)),
         }
@@ -230,8 +234,15 @@ fn unreadable(why: &str) -> wire::Error {
 }
 
 impl Reading {
-    fn begin(manifest: Manifest, snapshot: Snapshot, kept: BTreeSet<u32>, shard: Sender<Command>) -> Result<Reading, String> {
+    fn begin(
+        thread: &mut TaskThread,
+        manifest: Manifest,
+        snapshot: Snapshot,
+        kept: BTreeSet<u32>,
+        shard: Sender<Command>,
+    ) -> Result<Reading, String> {
         let (sender, parts) = sync_channel(1);
+        let (holding, released) = sync_channel(0);
         let read = move || {
             // An error of `None` means that the backup has ended.
             let send = |part| {
@@ -243,22 +254,22 @@ impl Reading {
                 record.chunks(PART_BYTES).try_for_each(|part| send(Ok((record.slice_ref(part), false))))
             });
             drop(snapshot);
+            drop(holding);
             let _: Result<(), Option<StoreError>> = match written {
                 Ok(end) => send(Ok((end.into(), true))),
                 Err(error) => error.map_or(Ok(()), |error| send(Err(error))),
             };
         };
-        let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(read).map_err(|error| error.to_string())?;
-        Ok(Reading { parts: Some(parts), thread: Some(thread), kept })
+        thread.run("backup", read).map_err(|error| error.to_string())?;
+        Ok(Reading { parts: Some(parts), released, kept })
     }
 }
 
 impl Drop for Reading {
-    /// Waits for the thread, which reads one more chunk at most. It holds the store open, and a node may have to replace its store.
+    /// Waits for the task, which reads one more chunk at most. It holds the store open, and a node may have to replace its store.
     fn drop(&mut self) {
         drop(self.parts.take());
-        // A panic of the thread is already in the log.
-        let _ = self.thread.take().map(JoinHandle::join);
+        let _ = self.released.recv();
     }
 }
 
