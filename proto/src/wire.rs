@@ -1208,6 +1208,10 @@ pub struct MessagesPurge {
     /// The `next` of the last reply. Absent: the first step.
     #[prost(message, optional, tag = "5")]
     pub cursor: ::core::option::Option<PurgeCursor>,
+    /// Erase the selected records of finished messages, and leave the messages in the queue. Needs `0.1.2`: an older broker ignores this
+    /// field and removes messages.
+    #[prost(bool, tag = "6")]
+    pub finished: bool,
 }
 /// Where a purge goes on. It reads the delayed messages first. It leaves the messages that were published after its first step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2197,7 +2201,8 @@ pub struct MessageStatus {
     /// The id of the message, 16 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub id: ::prost::bytes::Bytes,
-    /// The group. Empty: the queue's only group, or else `default`. Among several groups without `default` the reply is `group-required`.
+    /// The group. Empty: `default` if the queue has that group, or else its oldest group. Before 0.1.2, a queue with several groups and no
+    /// `default` replies with `group-required`.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
     /// The client asks again until the state is `finished`, which then means `acknowledged`. The broker answers at once, and with an error

@@ -44,6 +44,8 @@ mod outbox;
 mod outbox_usage;
 // Who reads what `consume` prints.
 mod readers;
+// Erasing some records.
+mod record_purges;
 // `find`, and the records of finished messages.
 mod records;
 // `--where` finds messages and dead letters.

@@ -79,6 +79,18 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
 }
 
 #[test]
+fn a_compaction_removes_the_bytes_of_erased_records_from_the_data_directory() {
+    let (mut broker, _) = with_records();
+    back_up(&broker, Path::new("/dev/null"));
+    done(&broker, &["queue", "purge", "q", "--finished", "--lane", "", "--yes"]);
+    broker.kill();
+    let is_in = |folder: &str| broker.data().join(folder).exists() && !places(&broker.data().join(folder), b"the first order").is_empty();
+    assert_eq!(["store", "journal"].map(is_in), [true; 2]);
+    compact(broker.data());
+    assert_eq!(["store", "journal"].map(is_in), [false; 2]);
+}
+
+#[test]
 fn a_damaged_record_is_left_out_by_a_repair_and_by_a_running_broker_and_makes_no_dead_letter() {
     let (mut broker, _) = with_records();
     broker.kill();

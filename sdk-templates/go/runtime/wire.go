@@ -495,11 +495,12 @@ type wirePurged struct {
 }
 
 type wireMessagesPurge struct {
-	Queue  string           `wire:"1,queue"`
-	Lane   *string          `wire:"2,lane"`
-	Filter string           `wire:"3,filter"`
-	DryRun bool             `wire:"4,dry_run"`
-	Cursor *wirePurgeCursor `wire:"5,cursor"`
+	Queue    string           `wire:"1,queue"`
+	Lane     *string          `wire:"2,lane"`
+	Filter   string           `wire:"3,filter"`
+	DryRun   bool             `wire:"4,dry_run"`
+	Cursor   *wirePurgeCursor `wire:"5,cursor"`
+	Finished bool             `wire:"6,finished"`
 }
 
 type wirePurgeCursor struct {

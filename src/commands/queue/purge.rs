@@ -13,8 +13,8 @@ use crate::output::{progress, say};
 
 #[derive(Debug, Args)]
 pub(super) struct PurgeArgs {
-    /// Erase the records of its finished messages instead, with their results
-    #[arg(long, conflicts_with = "some")]
+    /// Erase the records of its finished messages instead, with their results; --lane and --where select some of them
+    #[arg(long)]
     finished: bool,
     #[command(flatten)]
     selection: Selection,
@@ -37,11 +37,11 @@ struct Selection {
 }
 
 pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
-    if args.finished {
-        return records(&args.destroy).await;
-    }
     if args.selection.lane.is_some() || args.selection.expression.is_some() {
         return some(args).await;
+    }
+    if args.finished {
+        return records(&args.destroy).await;
     }
     let name = &*args.destroy.queue;
     args.destroy.confirmation.ask(&format!("remove all messages of queue {name}"))?;
@@ -52,13 +52,15 @@ pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
     say(format!("removed {} from queue {name}", messages(removed)))
 }
 
-async fn some(PurgeArgs { selection: Selection { lane, expression }, dry_run, destroy, .. }: PurgeArgs) -> Result<(), Failure> {
+async fn some(PurgeArgs { selection: Selection { lane, expression }, dry_run, destroy, finished }: PurgeArgs) -> Result<(), Failure> {
     let name = &*destroy.queue;
     if !dry_run {
-        destroy.confirmation.ask(&format!("remove the selected messages of queue {name}, which --dry-run counts"))?;
+        let action = if finished { "erase the selected records" } else { "remove the selected messages" };
+        destroy.confirmation.ask(&format!("{action} of queue {name}, which --dry-run counts"))?;
     }
     let client = destroy.broker.connect().await?;
-    let purge = wire::MessagesPurge { queue: name.to_owned(), lane, filter: expression.unwrap_or_default(), dry_run, cursor: None };
+    let purge =
+        wire::MessagesPurge { queue: name.to_owned(), lane, filter: expression.unwrap_or_default(), dry_run, cursor: None, finished };
     let (report, mut removed) = (SearchReport::on(progress::spinner("{spinner} searching ({elapsed}){msg}")), 0);
     let watch = |step: &wire::MessagesPurged| {
         removed += step.messages;
@@ -67,7 +69,11 @@ async fn some(PurgeArgs { selection: Selection { lane, expression }, dry_run, de
     let outcome = client.purge_messages(purge, watch).await;
     drop(report);
     if outcome.is_ok() || removed > 0 && !dry_run {
-        say(format!("{} {} from queue {name}", if dry_run { "would remove" } else { "removed" }, messages(removed)))?;
+        say(if finished {
+            format!("{} {} of queue {name}", if dry_run { "would erase" } else { "erased" }, counted(removed, "record", "records"))
+        } else {
+            format!("{} {} from queue {name}", if dry_run { "would remove" } else { "removed" }, messages(removed))
+        })?;
     }
     outcome.map(drop).map_err(|error| broker::failure(error, Some(name)))
 }

@@ -101,7 +101,8 @@ pub(crate) async fn list_finished(
 
 /// Erase the records of all finished messages
 ///
-/// With their results. The queue's other messages stay, and it keeps new records as before.
+/// With their results. The queue's other messages stay, and it keeps new records as before. To erase only some records, send `finished` to
+/// `/messages/purge`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = Nothing,

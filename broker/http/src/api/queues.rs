@@ -201,6 +201,9 @@ pub(crate) struct PurgeChoice {
     filter: Option<String>,
     /// Count the messages that `lane` or `where` selects, and remove none.
     dry_run: Option<bool>,
+    /// Erase the selected records of finished messages, and leave the messages in the queue.
+    #[serde(default)]
+    finished: bool,
 }
 
 /// Remove some messages of a queue
@@ -215,10 +218,10 @@ pub(crate) async fn purge_messages(
     Session(mut session): Session,
     Path(name): Path<String>,
     Query(_refused_unless_empty): Query<Nothing>,
-    JsonBody(PurgeChoice { lane, filter, dry_run }): JsonBody<PurgeChoice>,
+    JsonBody(PurgeChoice { lane, filter, dry_run, finished }): JsonBody<PurgeChoice>,
 ) -> Result<Json<Purged>, Problem> {
     let dry_run = dry_run.unwrap_or(false);
-    let mut purge = wire::MessagesPurge { queue: name, lane, filter: searched::filter(filter)?, dry_run, cursor: None };
+    let mut purge = wire::MessagesPurge { queue: name, lane, filter: searched::filter(filter)?, dry_run, cursor: None, finished };
     let mut sum = Purged { purged: 0, searched: None };
     loop {
         let step = session.ask(op::MessagesPurge, &purge).await?;

@@ -4,6 +4,7 @@
 
 use prost::Message as _;
 use qwerq_core::Seq;
+use qwerq_core::record::Record;
 use qwerq_proto::{Opcode, encode_payload_frame, wire};
 
 use super::matcher::Matcher;
@@ -14,6 +15,9 @@ use crate::shard::delivery::put_peeked;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
+
+/// Why a filter cannot evaluate some records.
+const NO_PAYLOAD: &str = "the record has no payload, because that is larger than 16 KiB";
 
 /// A step that is under way.
 pub(in crate::shard) struct Search {
@@ -38,10 +42,13 @@ impl Search {
             })
     }
 
-    /// Counts a message as read that cannot be evaluated. It does not match.
-    pub(in crate::shard) fn cannot_evaluate(&mut self, reason: &str) -> bool {
+    /// The same for a record. One whose payload was left out cannot be evaluated, and does not match.
+    pub(in crate::shard) fn takes_record(&mut self, record: &Record<'_>, stored: &[u8], is_wanted: bool) -> bool {
+        if !is_wanted || record.left_out_bytes.is_none() {
+            return self.takes(stored, is_wanted);
+        }
         if self.searched.unevaluated == 0 {
-            reason.clone_into(&mut self.searched.reason);
+            NO_PAYLOAD.clone_into(&mut self.searched.reason);
         }
         self.searched.unevaluated += 1;
         self.takes(&[], false)

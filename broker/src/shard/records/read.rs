@@ -18,9 +18,6 @@ const LISTED_DEFAULT: usize = 100;
 /// Bytes of records after which a page ends.
 const PAGE_BYTES: usize = 2 << 20;
 
-/// Why a filter cannot evaluate some records.
-const NO_PAYLOAD: &str = "the record has no payload, because that is larger than 16 KiB";
-
 fn word(ended: Outcome) -> &'static str {
     match ended {
         Outcome::Acked => outcome::ACKNOWLEDGED,
@@ -113,8 +110,7 @@ impl Shard {
                 let is_wanted = (list.group.is_empty() || list.group == record.group)
                     && (list.outcome.is_empty() || list.outcome == word(record.outcome));
                 let is_taken = match &mut search {
-                    Some(search) if is_wanted && record.left_out_bytes.is_some() => search.cannot_evaluate(NO_PAYLOAD),
-                    Some(search) => search.takes(stored, is_wanted),
+                    Some(search) => search.takes_record(&record, stored, is_wanted),
                     None => is_wanted,
                 };
                 is_taken.then(|| tracked(end, stored)).flatten()

@@ -157,13 +157,15 @@ impl Client {
     }
 
     /// Removes the messages of a lane, or those that match a filter, in steps. It returns how many, and calls `watch` after each step.
+    /// With `finished` it erases the selected records instead, which needs version 0.1.2.
     ///
     /// # Errors
     /// `queue-not-found`, `invalid-expression`, `unsupported` before version 0.1.1; see [`Error`]. What was removed before is gone.
     pub async fn purge_messages(&self, mut purge: wire::MessagesPurge, mut watch: impl FnMut(&wire::MessagesPurged)) -> Result<u64, Error> {
+        let needed = feature::Feature::V0_1_2.needed_for("a purge of some records").filter(|_| purge.finished);
         let mut removed = 0;
         loop {
-            let step = self.ask(op::MessagesPurge, &purge).await?;
+            let step = self.ask_needing(needed, op::MessagesPurge, &purge).await?;
             watch(&step);
             (removed, purge.cursor) = (removed + step.messages, step.next);
             if step.next.is_none() {

@@ -1,11 +1,12 @@
 //! MESSAGES_PURGE: removes the messages of one lane, or those that match a filter. Each request is one bounded step, and its client keeps
-//! the cursor.
+//! the cursor. With `finished` it does the same in the stream of the queue's records.
 //!
 //! The delayed messages come first. One that falls due before it is read gets a position, and is found there.
 
 use prost::Message as _;
 use qwerq_core::entry::{Cancelled, MESSAGES_PER_ENTRY_MAX};
 use qwerq_core::options::Mode;
+use qwerq_core::record::Record;
 use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{Body, DelayedKey, Format, MessageId, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, secret, wire};
@@ -58,6 +59,14 @@ impl PurgeStep {
         self.read_bytes += stored.len();
         self.search.as_mut().is_none_or(|search| search.takes(stored, true))
     }
+
+    /// Whether a record is in the lane and matches the filter. Only its stored form has the lane.
+    fn selects_record(&mut self, stored: &[u8]) -> bool {
+        self.read_bytes += stored.len();
+        let is_in_lane = self.lane.is_none_or(|wanted| wanted == key_hash(Fields::of(stored).lane()));
+        let Some(search) = &mut self.search else { return is_in_lane };
+        Record::decode(stored).is_ok_and(|record| search.takes_record(&record, stored, is_in_lane))
+    }
 }
 
 fn check(queue: &Queue, request: &wire::MessagesPurge) -> Result<(), wire::Error> {
@@ -79,7 +88,7 @@ impl Admin<'_> {
     pub(in crate::shard) fn messages_purge(&mut self, request: &wire::MessagesPurge) -> Handled<wire::MessagesPurged> {
         // The purge takes all that was sent before it.
         self.commit()?;
-        let mut step = self.begin_purge(request)?;
+        let Some(mut step) = self.begin_purge(request)? else { return Ok(wire::MessagesPurged::default()) };
         self.choose_delayed(&mut step)?;
         self.choose_queued(&mut step)?;
         let queue = self.purged_queue(&step);
@@ -96,26 +105,32 @@ impl Admin<'_> {
         Ok(wire::MessagesPurged { messages, next, searched })
     }
 
-    fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<PurgeStep, wire::Error> {
+    /// Returns `None` for the records of a queue that keeps none.
+    fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<Option<PurgeStep>, wire::Error> {
         let queue = queue_of(self.state(), &request.queue)?;
         check(queue, request)?;
+        let lane = request.lane.as_deref().map(|name| key_hash(&self.lane_of_messages(queue, name)));
+        let search = (!request.filter.is_empty()).then(|| self.begin_search(&queue.name, &request.filter)).transpose()?;
+
+        let purged = if request.finished { self.state().records(queue) } else { Some(queue) };
+        let Some(queue) = purged else { return Ok(None) };
         let cursor = request.cursor.unwrap_or_else(|| wire::PurgeCursor {
             began_ms: self.clock().wall(),
             end_seq: queue.next_seq(),
             end_delayed: queue.next_delayed(),
             ..wire::PurgeCursor::default()
         });
-        Ok(PurgeStep {
+        Ok(Some(PurgeStep {
             queue: queue.id,
-            lane: request.lane.as_deref().map(|name| key_hash(&self.lane_of_messages(queue, name))),
-            search: (!request.filter.is_empty()).then(|| self.begin_search(&queue.name, &request.filter)).transpose()?,
+            lane,
+            search,
             cursor,
             looked_at: 0,
             read: 0,
             read_bytes: 0,
             delayed: Vec::new(),
             seqs: Vec::new(),
-        })
+        }))
     }
 
     fn purged_queue(&self, step: &PurgeStep) -> &Queue {
@@ -154,6 +169,12 @@ impl Admin<'_> {
                 break;
             };
             step.cursor.from_seq = seq + 1;
+            if step.queue.is_records() {
+                step.read += 1;
+                let is_chosen = self.read_message((step.queue, Space::Live), seq, |stored| step.selects_record(stored))? == Some(true);
+                step.seqs.extend(is_chosen.then_some(seq));
+                continue;
+            }
             if !step.is_in_lane(messages.get(seq).expect("a stored message has facts").properties.lane) {
                 continue;
             }
@@ -175,7 +196,8 @@ impl Admin<'_> {
             let format = if remembers_keys { Format::V0_1_1 } else { Format::FLOW_CONTROL };
             format::check(self.parts(), self.state(), format, "a purge of some delayed messages")?;
         }
-        let mut values = vec![value("messages", delayed.len() + seqs.len(), "")];
+        let (action, noun) = if request.finished { (Action::RecordsPurge, "records") } else { (Action::MessagesPurge, "messages") };
+        let mut values = vec![value(noun, delayed.len() + seqs.len(), "")];
         values.extend(request.lane.as_deref().map(|lane| value("lane", "", secret::hidden(lane))));
         values.extend((!request.filter.is_empty()).then(|| value("where", "", secret::hidden(&request.filter))));
         if remembers_keys && !delayed.is_empty() {
@@ -190,7 +212,7 @@ impl Admin<'_> {
         if !seqs.is_empty() {
             self.push(Body::Removed { queue, seqs });
         }
-        let action = Action::MessagesPurge.name().to_owned();
+        let action = action.name().to_owned();
         self.push_record(wire::AuditRecord { action, queue: request.queue.clone(), values, ..wire::AuditRecord::default() });
         Ok(self.commit()?)
     }
