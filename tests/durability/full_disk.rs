@@ -11,7 +11,7 @@ use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-use crate::support::records::{endings, keeping};
+use crate::support::records::{endings, keeping, message, records};
 
 const MIB: u64 = 1 << 20;
 
@@ -124,6 +124,36 @@ fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
     assert_eq!(endings(&mut raw, "orders"), ["0 g acknowledged", "2 g acknowledged"]);
     let info = raw.info("orders");
     assert_eq!((info.depth, info.records.map(|records| records.missed)), (0, Some(1)));
+}
+
+#[test]
+fn the_oldest_records_of_all_queues_make_way_for_new_messages() {
+    const MESSAGES: u64 = 5_000;
+    const QUEUES: [&str; 2] = ["orders", "mails"];
+    let Some(disk) = SmallDisk::mount() else { return };
+    let broker = disk.broker();
+    let mut raw = Raw::hello(broker.address);
+    QUEUES.into_iter().for_each(|queue| drop(raw.create(queue, keeping())));
+    // The records take 76 MiB, and less than that is free above the reserve.
+    fill(&disk, 100 * MIB);
+    for number in 0..MESSAGES {
+        let queue = QUEUES[usize::from(number % 10 == 0)];
+        until("the broker takes the message", || publish(&mut raw, queue, item(number, 16_000)));
+        let delivered = fetch(&mut raw, queue, "g");
+        assert_eq!(settle(&mut raw, Opcode::Ack, &delivered[0]), None);
+    }
+
+    assert!(status(&broker).contains("The broker has evicted"), "{}", status(&broker));
+    disk.empty();
+    until("each record is kept, evicted or missed", || {
+        let kept = QUEUES.map(|queue| raw.info(queue).records.expect("it keeps records").count).iter().sum::<u64>();
+        let gone = broker.metric("qwerq_records_evicted_total") + broker.metric("qwerq_records_missed_total");
+        (gone - (MESSAGES - kept) as f64).abs() < 0.5
+    });
+    for queue in QUEUES {
+        let kept: Vec<_> = records(&mut raw, queue).iter().map(|record| number(message(record))).collect();
+        assert!(kept[0] > 200 && kept[kept.len() - 1] > MESSAGES - 100, "{queue} keeps {kept:?}");
+    }
 }
 
 #[test]

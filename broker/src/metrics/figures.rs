@@ -180,6 +180,8 @@ pub struct QueueStats {
     pub has_filters: bool,
     /// Bytes of its records of finished messages. `bytes` does not count them.
     pub record_bytes: u64,
+    /// Its evicted records, or 0 if the last eviction was more than ten minutes ago.
+    pub records_evicted_lately: u64,
     /// How many groups it has.
     pub group_count: u64,
     /// Messages that they have not settled, each group by itself.
@@ -223,6 +225,8 @@ pub struct Activity {
     pub dead_lettered: u64,
     /// Ended without the record that it keeps, because the disk was full or the message was damaged.
     pub records_missed: u64,
+    /// Their records were deleted early to free disk space.
+    pub records_evicted: Occurrences,
     /// Published by its schedules.
     pub schedule_runs: u64,
     /// Times for which its schedules have published no message.

@@ -88,6 +88,8 @@ pub struct Metrics {
     pub damaged: Counter,
     /// Messages that ended without the record that their queue keeps.
     pub records_missed: Counter,
+    /// Records that were deleted early to free disk space.
+    pub records_evicted: Counter,
     /// Accepted messages of clients whose contract the queue does not have.
     pub unknown_contracts: Warnings,
     /// Accepted messages that break a value rule.
@@ -159,6 +161,7 @@ impl Default for Metrics {
             job_steps: Counter::default(),
             damaged: Counter::default(),
             records_missed: Counter::default(),
+            records_evicted: Counter::default(),
             unknown_contracts: Warnings::default(),
             rule_warnings: Warnings::default(),
             calls_in_flight: Gauge::default(),

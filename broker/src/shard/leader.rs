@@ -21,6 +21,7 @@ use super::jobs::Jobs;
 use super::listing::dump::Dumps;
 use super::publish::rules::RuleTime;
 use super::publish::ties::Unique;
+use super::records::eviction::Eviction;
 use super::storage::backup::Backups;
 use super::waiting::Waiting;
 use crate::config::Commits;
@@ -50,6 +51,7 @@ pub(super) struct Leader {
     pub(super) rule_time: RuleTime,
     pub(super) dumps: Dumps,
     pub(super) backups: Backups,
+    pub(super) eviction: Eviction,
     pub(super) admin: AdminState,
 }
 
@@ -77,6 +79,7 @@ impl Leader {
             rule_time: RuleTime::default(),
             dumps: Dumps::default(),
             backups: Backups::default(),
+            eviction: Eviction::default(),
             admin: AdminState::default(),
         }
     }

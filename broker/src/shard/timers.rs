@@ -80,6 +80,8 @@ const TIMERS: &[Timer] = &[
     },
     // A job has steps left.
     Timer { due: |shard| (!shard.leader.jobs.is_empty()).then_some(Due::Now), action: Action::Start(Shard::run_jobs) },
+    // Records are to be evicted.
+    Timer { due: |shard| shard.leader.eviction.has_work().then_some(Due::Now), action: Action::Start(Shard::evict_records) },
     // The last turn has postponed fetches, or one waits until its group is sorted.
     Timer {
         due: |shard| (shard.leader.fetches.are_postponed() || shard.leader.waiting.has(Reason::Sorting)).then_some(Due::Now),

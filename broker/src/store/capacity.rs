@@ -123,6 +123,16 @@ impl Capacity {
         Shortage::find(|write| !self.takes(write, coming))
     }
 
+    /// The bytes to free so that publishes have headroom above the reserve: half of the reserve, and at most one generation.
+    #[must_use]
+    pub fn missing_headroom(&self, coming: u64) -> u64 {
+        let missing = |whole: u64, free: u64| {
+            let headroom = (reserve(whole) / 2).min(GENERATION_BYTES as u64);
+            (reserve(whole) + headroom).saturating_add(coming).saturating_sub(free)
+        };
+        missing(self.map_bytes, self.map_bytes.saturating_sub(self.map_used)).max(missing(self.disk_bytes, self.disk_free))
+    }
+
     /// Whether less than twice the reserve is left.
     #[must_use]
     pub fn is_nearly_low(&self) -> bool {

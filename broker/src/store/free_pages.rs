@@ -55,6 +55,14 @@ impl FreePages {
     }
 }
 
+impl Store {
+    /// The bytes of free pages that are about to return to a nearly full disk. A few more than the cushion are not worth an attempt.
+    pub(crate) fn releasable_bytes(&self, room: &Capacity) -> u64 {
+        let free = allocated(&self.environment).saturating_sub(room.map_used);
+        if free < 4 * CUSHION_BYTES { 0 } else { free - CUSHION_BYTES }
+    }
+}
+
 /// What LMDB's file takes on the disk, in bytes.
 pub(super) fn allocated(environment: &Environment) -> u64 {
     fs::metadata(environment.dir().join(FILE)).map_or(0, |file| file.blocks() * 512)

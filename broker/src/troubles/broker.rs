@@ -17,6 +17,7 @@ const CERTIFICATE_NOTICE_MS: u64 = 14 * DAY_MS;
 pub(crate) fn of_broker(stats: &Stats, cluster: Option<&ClusterStatus>, metrics: &Metrics) -> Vec<wire::Trouble> {
     let mut troubles = cluster.map(|cluster| of_cluster(cluster, stats.at_ms)).unwrap_or_default();
     troubles.extend(of_disk(stats));
+    troubles.extend(of_evicted_records(stats));
     for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
         let valid = (metrics.tls_valid_from[at].get().saturating_mul(1_000), metrics.tls_valid_until[at].get().saturating_mul(1_000));
         troubles.extend(of_certificate(peers, valid, stats.at_ms));
@@ -91,6 +92,18 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     }
     report.text("Make room, or consume or purge the largest queues.");
     Some(report.detail("free_bytes", free).remedy(remedy::plain("queue-list", "Show the queues")).finish())
+}
+
+fn of_evicted_records(stats: &Stats) -> Option<wire::Trouble> {
+    let evicted: u64 = stats.queues.iter().map(|queue| queue.records_evicted_lately).sum();
+    if evicted == 0 {
+        return None;
+    }
+
+    let mut report = Report::new("records-evicted", "warn");
+    report.text("The broker has evicted ").figure(counted(evicted, "record", "records")).text(" of finished messages").end_title(": ");
+    report.text("disk space was short, so it deleted the oldest ones early. Enlarge the disk, or lower --keep-finished-bytes.");
+    Some(report.detail("records_evicted", evicted).remedy(remedy::plain("queue-list", "Show the queues")).finish())
 }
 
 fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wire::Trouble> {

@@ -71,6 +71,7 @@ fn messages(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     page.counter("qwerq_messages_unevaluated_total", "Messages that the filter of a group could not evaluate.", &metrics.unevaluated);
     page.counter("qwerq_messages_damaged_total", "Stored messages that the disk has damaged.", &metrics.damaged);
     page.counter("qwerq_records_missed_total", "Messages that ended without their record.", &metrics.records_missed);
+    page.counter("qwerq_records_evicted_total", "Records that were deleted early to free disk space.", &metrics.records_evicted);
     page.gauge("qwerq_in_flight_count", "Messages leased to consumers.", stats.in_flight);
     let dead_letters: u64 = stats.queues.iter().filter(|queue| queue.holds_dead_letters()).map(|queue| queue.depth).sum();
     page.gauge("qwerq_dead_letters", "Messages in dead letter queues.", dead_letters);

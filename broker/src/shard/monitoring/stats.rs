@@ -84,6 +84,7 @@ impl Shard {
             is_paused: queue.usual_rules().pause().holds(now),
             ..QueueStats::default()
         };
+        figures.records_evicted_lately = figures.activity.records_evicted.if_recent(now);
         figures.unmatched_lately = figures.activity.unmatched_dropped.if_recent(now);
         figures.unevaluated_lately = figures.activity.unevaluated.if_recent(now);
         let mut largest_lag = 0;

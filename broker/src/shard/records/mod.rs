@@ -1,8 +1,10 @@
 //! Records of finished messages, and the entries for all endings whose outcome matters.
 //!
 //! This file collects the endings of a batch, and writes them with their records before the batch ends. A record never fails an ending: if
-//! the disk has no room or the message cannot be read, the message ends without one, and that is counted. `read.rs` answers requests.
+//! the disk has no room or the message cannot be read, the message ends without one, and that is counted. `read.rs` answers requests,
+//! and `eviction.rs` frees disk space.
 
+pub(super) mod eviction;
 mod read;
 
 use std::ops::Range;

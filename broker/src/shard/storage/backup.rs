@@ -73,6 +73,10 @@ struct Reading {
 }
 
 impl Backups {
+    pub(in crate::shard) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
     /// Segments of the journal that must not be reused.
     pub(super) fn kept(&self) -> impl Iterator<Item = u32> {
         let kept = self.running.iter().filter_map(|running| match &running.stage {

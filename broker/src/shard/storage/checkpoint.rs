@@ -22,7 +22,7 @@ use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
 
 /// The age at which a generation ends although it is not full.
-const GENERATION_AGE: Duration = Duration::from_secs(10);
+pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);
 
 /// The part of a disk that a generation of few messages may take.
 const PART_OF_DISK: u64 = 32;
@@ -43,7 +43,7 @@ pub(in crate::shard) struct Checkpoints {
     writing: usize,
     since: Instant,
     running: bool,
-    /// A backup waits for the next one, so it begins as soon as it can.
+    /// A backup or the eviction of records waits for the next one, so it begins as soon as it can.
     pub(super) is_wanted: bool,
 }
 
@@ -96,6 +96,16 @@ impl Checkpoints {
     /// How long until the next checkpoint should begin, if nothing more is written.
     pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
         (self.bytes > 0 && !self.running).then(|| self.until_old())
+    }
+
+    /// Lets the next checkpoint begin as soon as it can, if there is anything to write.
+    pub(in crate::shard) fn request(&mut self) {
+        self.is_wanted |= self.bytes > 0;
+    }
+
+    /// Whether a checkpoint is running or was requested.
+    pub(in crate::shard) fn is_pending(&self) -> bool {
+        self.running || self.is_wanted
     }
 
     fn until_old(&self) -> Duration {
@@ -165,6 +175,7 @@ impl Shard {
     /// Preallocates the journal's next segment on another thread, unless there is a spare one.
     pub(in crate::shard) fn prepare_spare_segment(&mut self) -> Result<(), Fault> {
         if !self.space.is_low()
+            && !self.leader.eviction.is_active()
             && let Some(job) = self.log.journal().and_then(Journal::wants_spare)
         {
             let back = self.parts.back.clone();
@@ -194,11 +205,18 @@ impl Shard {
     /// How long until the free space is checked, if somebody waits for space. Held publishes wait for a checkpoint, which may wait for
     /// space. Dead letters, delayed messages and the other nodes of a cluster wait for it, too.
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
-        (self.leader.waiting.has(Reason::Checkpoint) || !self.has_room_for(Write::Publish)).then(|| self.space.until_check())
+        let is_awaited = self.leader.waiting.has(Reason::Checkpoint) || self.leader.eviction.is_active();
+        (is_awaited || !self.has_room_for(Write::Publish)).then(|| self.space.until_check())
     }
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
         if self.space.begins_check(self.checkpoints.coming()) {
+            // Spare segments are given up before any record is.
+            if self.leader.eviction.is_active()
+                && let Some(journal) = self.log.journal()
+            {
+                journal.give_back_spares();
+            }
             let room = self.store.room()?;
             let is_stuck = self.checkpoints.checkpointer.waits_for_room();
             let own = if is_stuck { Shortage::of(Write::Move) } else { room.shortage(self.checkpoints.coming()) };
@@ -209,6 +227,7 @@ impl Shard {
                 journal.give_back_spares();
             }
             self.space.note(room, shortage);
+            self.plan_eviction();
             if low {
                 // The checkpoint will not end soon, so the held publishes are refused and clients can retry.
                 self.resume(Reason::Checkpoint)?;
