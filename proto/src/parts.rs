@@ -36,6 +36,12 @@ impl Parts {
         self.count.saturating_sub(self.acknowledged() + self.failed())
     }
 
+    /// Whether the waiting message becomes a dead letter if it falls due now.
+    #[must_use]
+    pub fn is_unmet(&self) -> bool {
+        self.require_success && self.acknowledged() < self.count
+    }
+
     /// For people: `63 of 100 parts have ended, 2 of them failed`.
     #[must_use]
     pub fn summary(&self) -> String {

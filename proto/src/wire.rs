@@ -127,6 +127,7 @@ pub struct PublishItem {
     pub max_delay_ms: ::core::option::Option<u64>,
     /// The publish is a duplicate while a message with this key waits in the queue and no group has begun it. At most 1,024 bytes. Empty:
     /// none. The broker refuses it in a stream, and with a delay (also the queue's), a `delay_key`, `parts` or `part`. Needs `0.1.1`.
+    /// From `0.1.2` on, the waiting message takes over a later expiry and a higher priority from its duplicate.
     #[prost(string, tag = "14")]
     pub unique_key: ::prost::alloc::string::String,
     /// The message waits for parts. It needs a `delay_key`, and a delay or `deliver_at_ms`, which is its deadline. Needs `0.1.1`.
@@ -138,28 +139,34 @@ pub struct PublishItem {
 }
 /// The parts that a delayed message waits for. It is due when all have ended, or else at its deadline. It then gets the headers
 /// `qwerq-parts`, `qwerq-parts-acknowledged`, `qwerq-parts-failed` and `qwerq-parts-missing`, each a decimal number.
-/// If the holder of the delay key waits for the same `count` and `group`, the publish is a duplicate: that message, its deadline and what
-/// has ended stay. Any other publish with that key replaces the message, and its parts then count for nothing.
+/// If the holder of the delay key waits for the same `count`, `group` and `require_success`, the publish is a duplicate: that message, its
+/// deadline and what has ended stay. If these differ and a part was published, the broker refuses the publish.
+/// Any other publish with that key replaces the message, and its parts then count for nothing.
 /// A client publishes a whole set in two steps. First it publishes the waiting message, and waits for the result; a refusal ends the call.
 /// Then it publishes all parts, not atomically, each with the `id` of that result, also if the result is a duplicate. If the caller gives
 /// the idempotency key `K`, the waiting message has `K` and part 7 has `K/7`. After a crash the caller repeats the whole call. Without `K`
-/// the parts are then handled again but count once, and a repeat after the waiting message has come begins a new set.
+/// a repeat after the waiting message has come begins a new set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Parts {
     /// How many parts there are, at most 100,000. With 0 the message is due at once.
     #[prost(uint32, tag = "1")]
     pub count: u32,
-    /// The group whose ack, dead letter, drop or expiry ends a part. Empty: the only group of the part's queue. The broker refuses a part if
-    /// its queue has groups but not this one, or if this field is empty and the queue has several.
+    /// The group whose ack, dead letter, drop or expiry ends a part. Empty: the oldest group of the part's queue. The broker refuses a part if
+    /// its queue has groups but not this one.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
     /// Two bits for each part, from the lowest bits of the first byte: 0 missing, 1 acknowledged, 2 failed. Empty: all are missing. Only a
     /// publish that restores a dump sets it; such a message needs neither a delay nor a `delay_key`.
     #[prost(bytes = "bytes", tag = "3")]
     pub ended: ::prost::bytes::Bytes,
+    /// Unless all parts were acknowledged, the message becomes a dead letter with the reason `parts-failed` when it is due. Needs `0.1.2`.
+    #[prost(bool, tag = "4")]
+    pub require_success: bool,
 }
 /// One part of a set. The broker binds it to the message that holds `delay_key` at the publish. It stays bound through a delay, retries, a
 /// dead letter and a redrive. Each index counts once, and an ack wins over a failure. A part that is purged, skipped or filtered out is missing.
+/// From `0.1.2` on, a part is a duplicate if its index is stored or has ended. It is refused if its queue, payload, ordering key or lane
+/// differs from the first publish of that index, and so are the new parts that come with it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Part {
     /// The queue of the waiting message. The publish needs the right `publish` there too. Empty: the part's own queue.
@@ -201,7 +208,7 @@ pub struct PublishResult {
     /// The contract version that the payload was validated against. 0: the queue has no contract.
     #[prost(uint32, tag = "3")]
     pub schema_version: u32,
-    /// The idempotency key, the `unique_key` or the set of `parts` was known. Nothing was stored; `id` and `seq` are the first message's.
+    /// The idempotency key, the `unique_key`, the set or the part was known. Nothing was stored; `id` and `seq` are the first message's.
     #[prost(bool, tag = "4")]
     pub duplicate: bool,
     /// Why the broker refused the item. The other fields are then not set.
@@ -1611,6 +1618,16 @@ pub struct CancelDelayed {
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
 }
+/// SET_RELEASE: ends the wait of a message for its parts, as its deadline would. The reply SET_RELEASED has the set. Needs `0.1.2`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRelease {
+    /// The queue of the waiting message.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The delay key of the waiting message.
+    #[prost(string, tag = "2")]
+    pub delay_key: ::prost::alloc::string::String,
+}
 /// DELAYED_CANCELLED: the reply to CANCEL_DELAYED.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DelayedCancelled {
@@ -1631,7 +1648,7 @@ pub struct DeadLetters {
     /// The id of the message.
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// Dead-lettered at this time or later.

@@ -177,6 +177,10 @@ async fn unique_keys_longest_delays_and_parts_reach_the_broker() {
         work(&broker).await.add_permits(1);
         assert_eq!(reports.wait(set.after.id, HOUR, None).await.expect("it follows"), Some(Report { orders: 310 }));
 
+        let strict = pages.publish_parts(&all, reports.after_parts(&month("may"), "strict", HOUR).require_success()).await;
+        let failed = reports.wait(strict.expect("the broker takes them").after.id, HOUR, None).await.expect_err("a page is rejected");
+        assert!(failed.to_string().contains("only 3 of 4 parts succeeded"), "{failed}");
+
         let soon = PublishOptions::new().delay(HOUR).delay_key("june").max_delay(Duration::from_millis(10));
         let id = reports.publish_with(&month("june"), soon).await.expect("the broker takes it").id;
         assert_eq!(reports.wait(id, HOUR, None).await.expect("it does not wait an hour"), Some(Report { orders: 7 }));

@@ -98,7 +98,7 @@ impl Shop {
     /// Publishes the next report and its orders. It may be repeated.
     fn publish(&mut self, session: &mut Session) -> Result<(), Ended> {
         let round = self.rounds + 1;
-        let parts = Some(Box::new(wire::Parts { count: PARTS, group: "bill".to_owned(), ended: Bytes::new() }));
+        let parts = Some(Box::new(wire::Parts { count: PARTS, group: "bill".to_owned(), ..wire::Parts::default() }));
         let (id, key) = (id_of(round), round.to_string());
         let report = PublishItem { id, idempotency_key: key.clone(), delay_key: key, delay_ms: Some(DAY_MS), parts, ..Default::default() };
         session.publish("reports", report)?;

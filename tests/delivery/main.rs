@@ -51,6 +51,8 @@ mod slow_links;
 mod snooze;
 // Latest times, unique keys, and messages that wait for parts.
 mod ties;
+// Retrying a set of parts, sets that cannot complete, and sets that require success.
+mod fan_in;
 // TLS on both ports, and certificates that change.
 mod tls;
 // Consumers that crash, hang, restart or are slow: what they cost, and whom.

@@ -22,22 +22,22 @@ fn unique(key: &str) -> PublishItem {
     PublishItem { unique_key: key.to_owned(), ..PublishItem::default() }
 }
 
-fn opening(count: u32, group: &str) -> PublishItem {
-    PublishItem { parts: Some(Box::new(wire::Parts { count, group: group.to_owned(), ended: Bytes::new() })), ..keyed(DAY_MS) }
+pub(crate) fn opening(count: u32, group: &str) -> PublishItem {
+    PublishItem { parts: Some(Box::new(wire::Parts { count, group: group.to_owned(), ..wire::Parts::default() })), ..keyed(DAY_MS) }
 }
 
 /// A part of the message that waits in `reports`.
-fn part(index: u32, id: &Bytes) -> PublishItem {
+pub(crate) fn part(index: u32, id: &Bytes) -> PublishItem {
     let part = wire::Part { queue: "reports".to_owned(), delay_key: "k".to_owned(), index, id: id.clone() };
     PublishItem { payload: index.to_string().into(), part: Some(Box::new(part)), ..PublishItem::default() }
 }
 
-fn publish(raw: &mut Raw, queue: &str, items: Vec<PublishItem>) -> Vec<wire::PublishResult> {
+pub(crate) fn publish(raw: &mut Raw, queue: &str, items: Vec<PublishItem>) -> Vec<wire::PublishResult> {
     raw.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() })
 }
 
 /// Publishes the waiting message and all its parts. Gives the id of that message.
-fn publish_set(raw: &mut Raw, count: u32, group: &str) -> Bytes {
+pub(crate) fn publish_set(raw: &mut Raw, count: u32, group: &str) -> Bytes {
     let id = publish(raw, "reports", vec![opening(count, group)]).remove(0).id;
     let results = publish(raw, "pages", (0..count).map(|index| part(index, &id)).collect());
     assert!(outcomes(&results).iter().all(|outcome| *outcome == "new"), "{results:?}");
@@ -45,7 +45,7 @@ fn publish_set(raw: &mut Raw, count: u32, group: &str) -> Bytes {
 }
 
 /// What became of each item, in a word.
-fn outcomes(results: &[wire::PublishResult]) -> Vec<&str> {
+pub(crate) fn outcomes(results: &[wire::PublishResult]) -> Vec<&str> {
     let outcomes = results.iter().map(|result| match &result.error {
         Some(error) => error.name.as_str(),
         None if result.duplicate => "duplicate",
@@ -68,13 +68,13 @@ fn ended(raw: &mut Raw) -> (u32, u32) {
 }
 
 /// The headers of the one message that comes in `reports`: all parts, the acknowledged, the failed and the missing ones.
-fn tally(raw: &mut Raw) -> String {
+pub(crate) fn tally(raw: &mut Raw) -> String {
     until("the waiting message has come", || !raw.stored("reports").is_empty());
     let [message] = &raw.stored("reports")[..] else { panic!("more than one message has come") };
     [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER].map(|name| header(message, name).expect("a header")).join(" ")
 }
 
-fn run(broker: &Broker, line: &str) -> String {
+pub(crate) fn run(broker: &Broker, line: &str) -> String {
     done(broker, &line.split(' ').collect::<Vec<_>>())
 }
 
@@ -117,14 +117,51 @@ fn a_unique_key_makes_duplicates_only_while_its_message_waits_untouched() {
     worker.take_one();
     assert_eq!(outcomes(&publish(&mut raw, "jobs", vec![unique("7"), unique("7"), unique("8")])), ["new", "duplicate", "duplicate"]);
     run(&broker, "queue purge other --yes");
-    assert_eq!(outcomes(&publish(&mut raw, "other", vec![PublishItem { ttl_ms: Some(1), ..unique("7") }])), ["new"]);
-    until("an expired message holds no key", || outcomes(&publish(&mut raw, "other", vec![unique("7")])) == ["new"]);
+    let brief = PublishItem { ttl_ms: Some(1), ..unique("7") };
+    assert_eq!(outcomes(&publish(&mut raw, "other", vec![brief.clone()])), ["new"]);
+    until("an expired message holds no key", || outcomes(&publish(&mut raw, "other", vec![brief.clone()])) == ["new"]);
 
     // What an atomic publish does not store holds no key.
     let items = vec![unique("a"), PublishItem { priority: Some(99), ..unique("b") }];
     let refused = raw.publish(&wire::Publish { queue: "other".to_owned(), items, atomic: true, ..wire::Publish::default() });
     assert_eq!(outcomes(&refused), ["atomic-refused", "invalid-argument"]);
     assert_eq!(outcomes(&publish(&mut raw, "other", vec![unique("a"), unique("b")])), ["new", "new"]);
+}
+
+#[test]
+fn a_duplicate_by_unique_key_passes_on_its_later_expiry_and_higher_priority() {
+    let mut broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let job = |key: &str, days: u64, priority| PublishItem {
+        ttl_ms: Some(days * DAY_MS),
+        priority,
+        payload: key.to_owned().into(),
+        ..unique(key)
+    };
+    let first = publish(
+        &mut raw,
+        "jobs",
+        vec![job("a", 1, None), job("b", 1, None), job("c", 3, Some(1)), job("d", 1, None), job("d", 5, Some(6))],
+    );
+    assert_eq!(outcomes(&first), ["new", "new", "new", "new", "duplicate"]);
+    for (at, item) in
+        [(0, job("a", 2, Some(0))), (0, job("a", 1, None)), (1, job("b", 0, None)), (2, job("c", 1, Some(9))), (2, job("c", 1, None))]
+    {
+        let again = publish(&mut raw, "jobs", vec![item]);
+        assert_eq!((outcomes(&again), &again[0].id), (vec!["duplicate"], &first[at].id));
+    }
+
+    broker.kill();
+    broker.restart();
+    let mut raw = Raw::hello(broker.address);
+    let page: wire::StoredPage = raw.ask(Opcode::Dump, &wire::Dump { queue: "jobs".to_owned(), ..Default::default() }, Opcode::StoredPage);
+    let days_and_priorities = page.messages.iter().map(|stored| {
+        let message = stored.message.as_ref().expect("a message");
+        (stored.expires_at_ms.map(|at| (at - message.published_at_ms + DAY_MS / 2) / DAY_MS), message.priority)
+    });
+    assert_eq!(days_and_priorities.collect::<Vec<_>>(), [(Some(2), None), (None, None), (Some(5), Some(6)), (Some(3), Some(9))]);
+    raw.consume("jobs", "index", 1);
+    assert_eq!(raw.take_one().payload, "c");
 }
 
 #[test]
@@ -147,7 +184,7 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
     assert_eq!((outcomes(&repeated), &repeated[0].id), (vec!["duplicate"], &id));
     run(&broker, "consume pages -g render -n 1");
     assert_eq!(tally(&mut raw), "3 2 1 0");
-    assert_eq!(outcomes(&publish(&mut raw, "pages", vec![part(0, &id), part(0, &Bytes::new())])), ["late", "message-not-found"]);
+    assert_eq!(outcomes(&publish(&mut raw, "pages", vec![part(0, &id), part(0, &Bytes::new())])), ["duplicate", "message-not-found"]);
 
     run(&broker, "consume reports -n 1 --reject later");
     run(&broker, "dlq redrive reports");
@@ -160,8 +197,8 @@ fn a_group_that_is_added_later_ends_no_part_of_a_set_that_names_none() {
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create pages");
     run(&broker, "group create render -q pages");
-    publish_set(&mut raw, 2, "");
     run(&broker, "group create audit -q pages");
+    publish_set(&mut raw, 2, "");
     run(&broker, "consume pages -g audit -n 2");
     run(&broker, "consume pages -g render -n 1 --reject broken");
     assert_eq!(ended(&mut raw), (0, 1));
@@ -183,10 +220,8 @@ fn a_redriven_part_turns_from_failed_into_acknowledged_and_a_repeat_counts_once(
         run(&broker, "dlq redrive pages");
         run(&broker, "consume pages -n 1");
         assert_eq!(ended(&mut raw), (1, 0), "{options}");
-        publish(&mut raw, "pages", vec![part(0, &id), part(0, &id), part(1, &id)]);
-        run(&broker, "consume pages -n 1");
-        run(&broker, "consume pages -n 1 --reject broken");
-        assert_eq!(ended(&mut raw), (1, 0), "{options}");
+        let repeated = publish(&mut raw, "pages", vec![part(0, &id), part(1, &id), part(1, &id)]);
+        assert_eq!(outcomes(&repeated), ["duplicate", "new", "duplicate"], "{options}");
         run(&broker, "consume pages -n 1");
         assert_eq!(tally(&mut raw), "2 2 0 0");
     }
@@ -211,7 +246,8 @@ fn dropped_and_expired_parts_fail_and_purged_and_filtered_ones_are_missing() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create pages --on-failure drop");
-    let id = publish_set(&mut raw, 5, "");
+    let id = publish(&mut raw, "reports", vec![opening(5, "")]).remove(0).id;
+    publish(&mut raw, "pages", [0, 1, 4].map(|index| part(index, &id)).into());
     run(&broker, "consume pages -n 1 --reject broken");
     run(&broker, "queue purge pages --yes");
     assert_eq!(ended(&mut raw), (0, 1));
@@ -289,7 +325,6 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("jobs", part(3, &id), "count them from 0"),
         ("jobs", part(0, &Bytes::from_static(b"short")), "16 bytes"),
         ("reports", PublishItem { delay_key: "k".to_owned(), ..part(0, &id) }, "delay key of its waiting message"),
-        ("shared", part(0, &id), "has 2 groups"),
         ("shared", PublishItem { part: of_named, ..PublishItem::default() }, "has no group `render`"),
     ] {
         let error = publish(&mut raw, queue, vec![item]).remove(0).error.unwrap_or_else(|| panic!("stored in spite of `{says}`"));

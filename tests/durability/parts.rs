@@ -18,6 +18,9 @@ fn offline(args: &[&str]) {
 /// One part is acknowledged, one is a dead letter, and two wait. This ends them all.
 fn finish(broker: &Broker) {
     contains_all(&run(broker, "message show reports --delay-key may"), &["2 of 4 parts have ended, 1 of them failed"]);
+    for index in 0..4 {
+        contains_all(&run(broker, &format!("publish pages page --part-of reports/may --part {index}")), &["the part is known"]);
+    }
     run(broker, "publish edits later --delay 9d --delay-key doc");
     let edit = &json_lines(broker, &["peek", "edits", "--delayed"])[0];
     assert_eq!(edit["due_at"], edit["latest_due_at"]);

@@ -39,6 +39,7 @@ mod pattern;
 pub mod proto_text;
 mod raw_fields;
 pub mod registry;
+mod sorted_maps;
 mod stated_rules;
 mod validator;
 mod value_rules;

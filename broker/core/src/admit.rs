@@ -1,6 +1,8 @@
 //! Admission: what is refused before the journal, counting what is pending. A refusal writes nothing and changes nothing.
 
 mod delay_keys;
+mod parts;
+mod set_retries;
 mod ties;
 
 use std::collections::VecDeque;
@@ -12,11 +14,14 @@ use crate::dispatch::UniqueKey;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::lane_counts::LaneCounts;
 use crate::options::{Mode, OnFull, QueueOptions};
+use crate::properties::Properties;
 use crate::queue::Queue;
 use crate::rejection::{Obstacle, Rejection};
 use crate::retries::{ClientId, Numbers, RetryKey};
 use crate::stored::key_hash;
 
+pub use parts::{KnownPart, PartVerdict};
+pub use set_retries::SetRetries;
 pub use ties::Holder;
 
 /// What admission examines of a message that wants in.
@@ -72,7 +77,7 @@ struct PendingQueue {
     /// The keys that clients make by themselves.
     retries: FxHashMap<ClientId, Numbers<MessageId>>,
     delay_keys: delay_keys::PendingDelayKeys,
-    unique_keys: FxHashMap<UniqueKey, MessageId>,
+    unique_keys: FxHashMap<UniqueKey, (MessageId, Properties)>,
 }
 
 impl PendingQueue {
@@ -105,7 +110,7 @@ impl Pending {
     }
 
     /// What is pending of a queue, batch by batch.
-    fn of(&self, queue: QueueId) -> impl Iterator<Item = &PendingQueue> {
+    fn of(&self, queue: QueueId) -> impl DoubleEndedIterator<Item = &PendingQueue> {
         self.under_way.iter().chain([&self.queues]).filter_map(move |queues| queues.get(&queue))
     }
 
@@ -128,13 +133,13 @@ impl Pending {
     }
 
     /// Notes the unique key of an admitted message.
-    pub fn add_unique(&mut self, queue: QueueId, key: UniqueKey, id: MessageId) {
-        self.queues.entry(queue).or_default().unique_keys.insert(key, id);
+    pub fn add_unique(&mut self, queue: QueueId, key: UniqueKey, id: MessageId, properties: Properties) {
+        self.queues.entry(queue).or_default().unique_keys.insert(key, (id, properties));
     }
 
     /// The pending message that has a unique key.
     #[must_use]
-    pub fn unique(&self, queue: QueueId, key: UniqueKey) -> Option<MessageId> {
+    pub fn unique(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Properties)> {
         self.of(queue).find_map(|pending| pending.unique_keys.get(&key).copied())
     }
 

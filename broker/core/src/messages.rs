@@ -193,6 +193,18 @@ impl Messages {
         self.chunks.iter_mut().filter_map(|chunk| chunk.change_expiries(&change).then_some(chunk.number)).collect()
     }
 
+    /// Lets a message expire no sooner than `expires_at`, where 0 is never. Returns the number of its chunk if that has changed.
+    pub(crate) fn postpone_expiry(&mut self, seq: Seq, expires_at: Millis) -> Option<u64> {
+        let before = self.get(seq)?.properties.expires_at;
+        if before == 0 || (1..=before).contains(&expires_at) {
+            return None;
+        }
+        let (number, at) = split(seq);
+        let index = self.index(number).ok()?;
+        self.chunks[index].replace_expiry(at, expires_at);
+        Some(number)
+    }
+
     pub(crate) fn push(&mut self, seq: Seq, facts: Facts) {
         debug_assert!(facts.size != u32::MAX, "a size is far below 4 GiB");
         let (number, at) = split(seq);

@@ -15,6 +15,7 @@ use crate::lane_counts::LaneCounts;
 use crate::messages::Messages;
 use crate::options::{OnFailure, QueueOptions};
 use crate::retries::{Retries, RetryKey};
+use crate::roster::Rosters;
 use crate::schema::Schemas;
 use crate::tie::Ties;
 
@@ -155,6 +156,7 @@ pub struct Queue {
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
     pub(crate) ties: Ties,
+    pub(crate) rosters: Rosters,
     /// Each addition or removal of a message, delayed or not, must update it.
     pub(crate) stored_lanes: LaneCounts,
     pub(crate) groups: BTreeMap<GroupId, Group>,
@@ -177,6 +179,7 @@ impl Queue {
             next_delayed: 0,
             delayed: Delayed::default(),
             ties: Ties::default(),
+            rosters: Rosters::default(),
             stored_lanes: LaneCounts::default(),
             groups: BTreeMap::new(),
             group_names: BTreeMap::new(),

@@ -37,7 +37,8 @@ pub struct RetryKey {
 
 impl RetryKey {
     /// Reads a key; `None`: it is a user's own.
-    pub(crate) fn parse(key: &str) -> Option<RetryKey> {
+    #[must_use]
+    pub fn parse(key: &str) -> Option<RetryKey> {
         let (mark, rest) = key.as_bytes().split_first()?;
         if *mark != MARK {
             return None;

@@ -21,6 +21,7 @@
 //! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
 //! | `Q` queue `11` name | the progress of a schedule: its last time, its last run, its counts |
 //! | `Q` queue `12` due number | a tie of a message: its latest time, its set of parts, or the set that it is a part of; due 0: by position |
+//! | `Q` queue `13` number index | a published part of the set that waits under this number: id, digest, queue and place |
 //! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
@@ -42,6 +43,7 @@ use crate::ids::{GroupId, MessageId, QueueId};
 use crate::messages::Messages;
 use crate::queue::{Queue, Remembered};
 use crate::retries::ClientId;
+use crate::roster::{Member, Slot};
 use crate::schedule;
 use crate::schema::{SchemaFile, SchemaRecord};
 use crate::seen_clients;
@@ -76,6 +78,7 @@ stored_kinds! {
         Schedule = 10, since FLOW_CONTROL;
         ScheduleProgress = 11, since FLOW_CONTROL;
         Tie = 12, since V0_1_1;
+        Member = 13, since V0_1_2;
         SchemaMarks = 30, since FIRST;
     }
 }
@@ -250,6 +253,20 @@ pub(crate) fn ties_between(id: QueueId, first: DelayedKey, last: DelayedKey) -> 
     RowChange::DeleteRange { keys: Box::new(tie_key(id, first)..=tie_key(id, last)) }
 }
 
+fn member_key(id: QueueId, slot: Slot) -> Vec<u8> {
+    [&queue_key(id, QueueRow::Member)[..], &slot.set.to_be_bytes(), &slot.index.to_be_bytes()].concat()
+}
+
+/// Returns `None` if the roster was removed. [`removed_roster`] then deletes the row.
+pub(crate) fn member(queue: &Queue, slot: Slot) -> Option<RowChange> {
+    Some(RowChange::Put { value: queue.rosters.row(slot)?.to_vec(), key: member_key(queue.id, slot) })
+}
+
+pub(crate) fn removed_roster(id: QueueId, set: u64) -> RowChange {
+    let (first, last) = Slot::all_of(set).into_inner();
+    RowChange::DeleteRange { keys: Box::new(member_key(id, first)..=member_key(id, last)) }
+}
+
 pub(crate) fn schedule(state: &State, of: &schedule::Key) -> RowChange {
     let key = keyed(of.0, QueueRow::Schedule, of.1.as_bytes());
     match state.schedules.get(of) {
@@ -338,6 +355,7 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
         QueueRow::Group => format::format(from, "group version")?,
         QueueRow::Controls => format::format(from, "controls version")?,
         QueueRow::Schedule => schedule::Schedule::decode(from)?.definition.jitter.format(),
+        QueueRow::Tie => Tie::from_row(from)?.format(),
         _ => part.format(),
     })
 }
@@ -442,6 +460,10 @@ fn load_part(queue: &mut Queue, part: QueueRow, at: &mut Decoder<'_>, from: &mut
         QueueRow::Tie => {
             let place = DelayedKey { due: u64::from_be_bytes(at.array()?), number: u64::from_be_bytes(at.array()?) };
             queue.ties.put(place, &Tie::from_row(from)?);
+        }
+        QueueRow::Member => {
+            let slot = Slot { set: u64::from_be_bytes(at.array()?), index: u32::from_be_bytes(at.array()?) };
+            queue.rosters.put(slot, Member::decode(from)?);
         }
         QueueRow::Retries => queue.retries.decode(at.array()?, from)?,
         QueueRow::Controls => {

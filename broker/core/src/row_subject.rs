@@ -32,7 +32,7 @@ impl State {
             }
             (Some(QueueRow::Chunk), _) => "messages with a lane or a priority".to_owned(),
             (Some(QueueRow::Delayed), _) => "delayed messages with a lane, a priority or a delay key".to_owned(),
-            (Some(QueueRow::Tie), _) => "messages that have a max_delay, wait for parts, or are parts".to_owned(),
+            (Some(QueueRow::Tie | QueueRow::Member), _) => "messages that have a max_delay, wait for parts, or are parts".to_owned(),
             (Some(QueueRow::Controls), Some(group)) => {
                 format!("a pause, a lane or an own option of group {group} (the value `inherit` removes an option)")
             }

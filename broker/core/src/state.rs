@@ -14,6 +14,7 @@ mod moves;
 mod parts;
 mod records;
 mod repair;
+pub(crate) mod rosters;
 mod schedules;
 mod ttl;
 
@@ -37,6 +38,7 @@ use crate::options::{Mode, QueueOptions};
 use crate::queue::{Queue, Remembered};
 use crate::removed_seqs::RemovedSeqs;
 use crate::retries::ClientId;
+use crate::roster::Slot;
 use crate::row::{self, RowChange};
 use crate::schedule::{self, Schedules};
 use crate::schema::{SchemaFile, SchemaRecord};
@@ -92,6 +94,8 @@ struct Dirty {
     /// A queue's rows of delayed messages up to this one are gone. Messages that came since then are in `delayed`.
     delayed_through: BTreeMap<QueueId, DelayedKey>,
     ties: BTreeSet<(QueueId, DelayedKey)>,
+    members: BTreeSet<(QueueId, Slot)>,
+    removed_rosters: Vec<(QueueId, u64)>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
     /// Removed messages that had a sequence. Their chunks have changed, too.
     gone: RemovedSeqs,
@@ -274,6 +278,7 @@ impl State {
             Body::AttemptEnded(attempt) => self.attempt_ended(now, attempt),
             Body::Leased(leased) => self.leased(now, leased),
             Body::TtlExtended { queue, ttl_ms } => self.ttl_extended(now, queue, ttl_ms),
+            Body::ExpiryPostponed { queue, seq, expires_at } => self.expiry_postponed(queue, seq, expires_at),
             Body::Floor { queue, to } => self.retained(queue, to),
             Body::QueueCreated { queue, name, options } => self.queue_created(now, queue, &name, options),
             Body::QueueUpdated { queue, options } => self.queue_updated(now, queue, options),
@@ -659,6 +664,8 @@ impl State {
         rows.extend(dirty.delayed_through.into_iter().filter_map(|(id, key)| Some(row::delayed_through(queue(id)?, key))));
         rows.extend(dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))));
         rows.extend(dirty.ties.into_iter().filter_map(|(id, place)| Some(row::tie(queue(id)?, place))));
+        rows.extend(dirty.removed_rosters.into_iter().map(|(id, set)| row::removed_roster(id, set)));
+        rows.extend(dirty.members.into_iter().filter_map(|(id, slot)| row::member(queue(id)?, slot)));
         let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| set.iter().map(|range| (id, space, range)).collect::<Vec<_>>();
         let live = gone.into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
         let removed = live.chain(dirty.removed.into_iter().flat_map(ranges)).filter(|(id, ..)| queue(*id).is_some()).collect();

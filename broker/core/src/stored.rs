@@ -49,7 +49,7 @@ impl<'a, H: Iterator<Item = (&'a str, &'a str)>> Content<'a, H> {
             field_bytes(out, 11, self.lane.as_bytes());
         }
         if self.priority != Priority::DEFAULT {
-            field_varint(out, 12, u64::from(self.priority.number()));
+            priority(out, self.priority);
         }
         if !self.delay_key.is_empty() {
             field_bytes(out, 13, self.delay_key.as_bytes());
@@ -92,6 +92,12 @@ pub fn header(out: &mut Vec<u8>, name: &str, value: &str) {
     if !value.is_empty() {
         field_bytes(out, 2, value.as_bytes());
     }
+}
+
+/// Appends a priority to a stored form. It overrides an earlier one, as with any protobuf field.
+#[inline]
+pub fn priority(out: &mut Vec<u8>, priority: Priority) {
+    field_varint(out, 12, u64::from(priority.number()));
 }
 
 /// The field that has the value of `find_by` in a record without its payload. `qwerq.v1.Delivered` does not use this number.

@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::delayed::DelayedKey;
 use crate::delayed::packed::Packed;
+use crate::format::Format;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
+use crate::roster::PartIdentity;
 
 /// The tag of a tie among the [extensions](crate::extension) of an item.
 pub(crate) const EXTENSION: u8 = 3;
@@ -17,6 +19,9 @@ const HAS_LATEST: u8 = 1;
 const HAS_SET: u8 = 2;
 const HAS_PART: u8 = 4;
 const IS_DEAD_LETTER: u8 = 8;
+const HAS_ROSTER: u8 = 16;
+const REQUIRES_SUCCESS: u8 = 32;
+const HAS_IDENTITY: u8 = 64;
 
 /// The two bits of a part that has ended.
 const ACKNOWLEDGED: u8 = 1;
@@ -47,6 +52,8 @@ pub struct Part<Waiting = DelayedKey> {
     pub index: u32,
     /// It is a dead letter, so its ending counts for nothing until it is redriven.
     pub is_dead_letter: bool,
+    /// What the roster of its set records about it. Only the entry of a publish has this.
+    pub identity: Option<PartIdentity>,
 }
 
 /// The parts that a message waits for.
@@ -56,6 +63,10 @@ pub struct Set {
     pub id: MessageId,
     /// The group that ends a part. Empty: the oldest group of the part's queue.
     pub group: Box<str>,
+    /// The state records each published part. Sets from version 0.1.1 or from a dump have no roster.
+    pub has_roster: bool,
+    /// The message becomes a dead letter unless all parts were acknowledged.
+    pub requires_success: bool,
     tally: PartTally,
     ended: Vec<u8>,
 }
@@ -93,7 +104,7 @@ impl Set {
         if ended.len() > tally.bytes() as usize + 1 {
             return None;
         }
-        let mut set = Set { id, group: group.into(), tally, ended: Vec::new() };
+        let mut set = Set { id, group: group.into(), has_roster: false, requires_success: false, tally, ended: Vec::new() };
         for (index, bits) in (0..).zip(ended.iter().flat_map(|byte| [0, 2, 4, 6].map(|shift| (byte >> shift) & 3))) {
             if bits != 0 && (bits == ACKNOWLEDGED | FAILED || !set.end(index, bits == ACKNOWLEDGED)) {
                 return None;
@@ -112,6 +123,18 @@ impl Set {
     #[must_use]
     pub fn ended(&self) -> &[u8] {
         &self.ended
+    }
+
+    /// Whether its message would become a dead letter if it fell due now.
+    #[must_use]
+    pub fn is_unmet(&self) -> bool {
+        self.requires_success && self.tally.acknowledged < self.tally.count
+    }
+
+    /// Whether a part was acknowledged. Returns `None` if it has not ended.
+    pub(crate) fn outcome(&self, index: u32) -> Option<bool> {
+        let bits = (self.ended.get(index as usize / 4)? >> (index % 4 * 2)) & 3;
+        (bits != 0).then_some(bits == ACKNOWLEDGED)
     }
 
     /// Notes that a part has ended, and returns whether that is news. An ack wins over a failure.
@@ -137,10 +160,17 @@ impl Set {
         put_bytes(out, &self.ended);
     }
 
-    fn decode(from: &mut Decoder<'_>) -> Result<Set, DecodeError> {
+    fn decode(from: &mut Decoder<'_>, flags: u8) -> Result<Set, DecodeError> {
         let (id, group) = (MessageId(from.array()?), from.text()?.into());
         let tally = PartTally { count: from.u32("parts")?, acknowledged: from.u32("parts")?, failed: from.u32("parts")? };
-        Ok(Set { id, group, tally, ended: from.bytes()?.to_vec() })
+        Ok(Set {
+            id,
+            group,
+            has_roster: flags & HAS_ROSTER != 0,
+            requires_success: flags & REQUIRES_SUCCESS != 0,
+            tally,
+            ended: from.bytes()?.to_vec(),
+        })
     }
 }
 
@@ -151,13 +181,26 @@ impl<Waiting> Tie<Waiting> {
         self.latest == 0 && self.set.is_none() && self.part.is_none()
     }
 
+    /// The oldest format that holds it.
+    pub(crate) fn format(&self) -> Format {
+        let has_newer_set = self.set.as_ref().is_some_and(|set| set.has_roster || set.requires_success);
+        if has_newer_set || self.identity().is_some() { Format::V0_1_2 } else { Format::V0_1_1 }
+    }
+
+    pub(crate) fn identity(&self) -> Option<PartIdentity> {
+        self.part.as_ref()?.identity
+    }
+
     fn encode(&self, out: &mut Vec<u8>, put_waiting: impl FnOnce(&Waiting, &mut Vec<u8>)) {
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(self.latest != 0, HAS_LATEST)
                 | flag(self.set.is_some(), HAS_SET)
                 | flag(self.part.is_some(), HAS_PART)
-                | flag(self.part.as_ref().is_some_and(|part| part.is_dead_letter), IS_DEAD_LETTER),
+                | flag(self.part.as_ref().is_some_and(|part| part.is_dead_letter), IS_DEAD_LETTER)
+                | flag(self.set.as_ref().is_some_and(|set| set.has_roster), HAS_ROSTER)
+                | flag(self.set.as_ref().is_some_and(|set| set.requires_success), REQUIRES_SUCCESS)
+                | flag(self.identity().is_some(), HAS_IDENTITY),
         );
         if self.latest != 0 {
             put_varint(out, self.latest);
@@ -170,6 +213,9 @@ impl<Waiting> Tie<Waiting> {
             put_varint(out, part.index.into());
             put_waiting(&part.waiting, out);
         }
+        if let Some(identity) = self.identity() {
+            identity.encode(out);
+        }
     }
 
     fn decode(
@@ -177,16 +223,18 @@ impl<Waiting> Tie<Waiting> {
         waiting: impl FnOnce(&mut Decoder<'_>) -> Result<Waiting, DecodeError>,
     ) -> Result<Tie<Waiting>, DecodeError> {
         let flags = from.byte()?;
-        if flags & !(HAS_LATEST | HAS_SET | HAS_PART | IS_DEAD_LETTER) != 0 {
+        if flags & !(HAS_LATEST | HAS_SET | HAS_PART | IS_DEAD_LETTER | HAS_ROSTER | REQUIRES_SUCCESS | HAS_IDENTITY) != 0 {
             return Err(DecodeError::Newer { what: "flag of a tie", number: flags.into() });
         }
         let has = |flag: u8| flags & flag != 0;
         let latest = if has(HAS_LATEST) { from.varint()? } else { 0 };
-        let set = if has(HAS_SET) { Some(Set::decode(from)?) } else { None };
+        let set = if has(HAS_SET) { Some(Set::decode(from, flags)?) } else { None };
         let mut tie = Tie { latest, set, part: None };
         if has(HAS_PART) {
             let (queue, index) = (QueueId(from.u32("queue id")?), from.u32("index of a part")?);
-            tie.part = Some(Part { queue, waiting: waiting(from)?, index, is_dead_letter: has(IS_DEAD_LETTER) });
+            let waiting = waiting(from)?;
+            let identity = has(HAS_IDENTITY).then(|| PartIdentity::decode(from)).transpose()?;
+            tie.part = Some(Part { queue, waiting, index, is_dead_letter: has(IS_DEAD_LETTER), identity });
         }
         Ok(tie)
     }
@@ -210,6 +258,9 @@ impl Tie {
 }
 
 impl DelayedKey {
+    /// Among the [`Ties`], those of delayed messages begin here.
+    pub(crate) const AFTER_POSITIONS: DelayedKey = DelayedKey { due: 1, number: 0 };
+
     /// The place among the [`Ties`] of the message at a position. No delayed message has it, because none is due at 0.
     #[must_use]
     pub fn of_position(seq: Seq) -> DelayedKey {
@@ -237,6 +288,12 @@ impl Ties {
     #[must_use]
     pub fn get(&self, place: DelayedKey) -> Option<Tie> {
         Some(Tie::from_row(&mut Decoder::new(self.row(place)?)).expect("`put` has written it"))
+    }
+
+    /// The set that a delayed message waits for.
+    #[must_use]
+    pub fn set(&self, place: DelayedKey) -> Option<Set> {
+        self.get(place)?.set
     }
 
     pub(crate) fn row(&self, place: DelayedKey) -> Option<&[u8]> {
@@ -276,7 +333,7 @@ mod tests {
 
     #[test]
     fn a_row_is_pinned() {
-        let part = Part { queue: QueueId(3), waiting: DelayedKey { due: 8, number: 9 }, index: 2, is_dead_letter: true };
+        let part = Part { queue: QueueId(3), waiting: DelayedKey { due: 8, number: 9 }, index: 2, is_dead_letter: true, identity: None };
         let tie = Tie { latest: 5, set: Set::new(ID, 6, "g", &[0b10_00_01_01]), part: Some(part) };
         let (mut ties, place) = (Ties::default(), DelayedKey { due: 4, number: 0 });
         ties.put(place, &tie);

@@ -131,7 +131,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         let payload = dead_letter.payload.clone();
         dead_letters.push(view(contracts.view(visit, dead_letter).await, &payload));
     }
-    let reasons = ["", "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched"]
+    let reasons = ["", "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched", "parts-failed"]
         .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
     let named = QueueNames { dead_letter_queue: Some(queue.name.clone()), limit: SOURCES_MAX, ..QueueNames::default() };
     let html = fragment(&DeadLetters {

@@ -51,7 +51,7 @@ pub(super) struct Shown {
     pub(super) before: String,
     /// Where the page before has ended, in a list that is not ordered by position.
     pub(super) after: String,
-    /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     pub(super) reason: String,
     /// Dead letters: the group that gave them up.
     pub(super) group: String,

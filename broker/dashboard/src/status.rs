@@ -125,6 +125,10 @@ fn action(trouble: &wire::Trouble, remedy: &wire::Remedy, now_ms: u64, may_manag
         ("explain", _) => page("/consumers#explain-title"),
         ("consume", _) | ("queue" | "group", "info" | "list") => page("/consumers"),
         _ if !may_manage => None,
+        ("message", "release") => {
+            let question = "This stops waiting for the missing parts, as the deadline would.".to_owned();
+            post("/delayed/release", object([("delay_key", given("delay_key"))]), question, "The set is released.")
+        }
         ("message", verb) => Some(Action::on_message(verb, queue, group, seq?)),
         ("dlq", "redrive") => {
             let until = timestamp::format_ms(now_ms + 1);

@@ -10,7 +10,7 @@ use crate::{Message, NestedError, ProblemBody, non_empty};
 /// A dead letter: the message, and why it failed, from its headers.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Letter {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     pub reason: Option<String>,
     /// In words; for a payload that breaks the contract with its field path, offset and version.
     pub error: Option<String>,

@@ -35,7 +35,7 @@ pub use group::{Group, GroupEffect, Lane, Pause};
 pub use history::{History, HistoryMark, HistoryStep};
 pub use message::{CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers, id_text};
 pub use message_state::{FailedAttempt, MessageState};
-pub use parts::{Part, Parts};
+pub use parts::{Part, Parts, Released};
 pub use problem::{NestedError, ProblemBody, RuleViolation};
 pub use queue::Queue;
 pub use queue_options::{QueueOptions, option_schema};

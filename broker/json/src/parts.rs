@@ -17,15 +17,40 @@ pub struct Parts {
     pub failed: u32,
     /// Those that have not ended.
     pub missing: u32,
-    /// The group that ends a part. Absent: the only one.
+    /// The group that ends a part. Absent: the oldest one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
+    /// The message becomes a dead letter unless all parts are acknowledged. Absent: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub require_success: Option<bool>,
 }
 
 impl From<&wire::Parts> for Parts {
     fn from(parts: &wire::Parts) -> Parts {
         let (acknowledged, failed, missing) = (parts.acknowledged(), parts.failed(), parts.missing());
-        Parts { count: parts.count, acknowledged, failed, missing, group: non_empty(parts.group.clone()) }
+        Parts {
+            count: parts.count,
+            acknowledged,
+            failed,
+            missing,
+            group: non_empty(parts.group.clone()),
+            require_success: parts.require_success.then_some(true),
+        }
+    }
+}
+
+/// The result of releasing a set.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Released {
+    /// The set at the time of its release.
+    pub parts: Parts,
+    /// The set required success, so its message became a dead letter. Otherwise the message is due.
+    pub dead_lettered: bool,
+}
+
+impl From<&wire::Parts> for Released {
+    fn from(parts: &wire::Parts) -> Released {
+        Released { parts: parts.into(), dead_lettered: parts.is_unmet() }
     }
 }
 

@@ -271,7 +271,7 @@ fn what_it_adds(body: Body, state: &State) -> Option<Body> {
                     false => Body::Publish(Publish { queue: run.key.0, items }),
                 }
             }
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
+            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
                 Body::Moved(Moved { origin: Origin::Invalid { queue, count: items.len() }, items })
             }
         }),

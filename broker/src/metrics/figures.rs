@@ -136,6 +136,8 @@ pub struct QueueStats {
     pub schedule_overdue_ms: u64,
     /// How far the wall clock is behind the last time of a schedule, at most.
     pub schedule_ahead_ms: u64,
+    /// Messages that wait for a set of parts which cannot complete.
+    pub stuck_sets: u64,
     /// Deliveries that its groups have settled, failed ones included.
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.

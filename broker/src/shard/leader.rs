@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 use qwerq_core::schedule::Agenda;
-use qwerq_core::{Dispatch, Pending, State};
+use qwerq_core::{Dispatch, Pending, SetRetries, State, StuckSets};
 
 use super::admin::AdminState;
 use super::admin::clients::seen::Clients;
@@ -32,6 +32,8 @@ pub(super) struct Leader {
     pub(super) agenda: Agenda,
     pub(super) pending: Pending,
     pub(super) unique: Unique,
+    pub(super) set_retries: SetRetries,
+    pub(super) stuck_sets: StuckSets,
     pub(super) pipeline: Pipeline,
     pub(super) replies: Vec<Reply>,
     /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
@@ -63,6 +65,8 @@ impl Leader {
             agenda: Agenda::default(),
             pending: Pending::default(),
             unique: Unique::default(),
+            set_retries: SetRetries::default(),
+            stuck_sets: StuckSets::default(),
             pipeline: Pipeline::new(commits),
             replies: Vec::new(),
             first_seqs: Vec::new(),
@@ -88,6 +92,7 @@ impl Leader {
     pub(super) fn begin(&mut self, state: &State, dispatch: Dispatch) {
         self.dispatch = dispatch;
         self.agenda = Agenda::new(state);
+        self.stuck_sets = StuckSets::new(state);
         self.admin.clients = Clients::known(state);
     }
 }

@@ -67,6 +67,7 @@ impl Shard {
             MessageGet(name) => self.admin().message_get(name),
             MessageRetry(name) => self.admin().intervene(name, Intervention::Retry),
             MessageReject(name) => self.admin().intervene(name, Intervention::Reject(&name.reason)),
+            SetRelease(request) => self.admin().release_set(request),
             MessageDrop(name) => self.admin().intervene(name, Intervention::Drop),
             DeadLettersByError(dead_letters) => self.admin().dead_letters_by_error(dead_letters),
             History(history) => self.history_get(requester, history),

@@ -132,6 +132,11 @@ const TIMERS: &[Timer] = &[
         },
         action: Action::Batch(Shard::fall_due),
     },
+    // The search for sets that cannot complete takes its next step.
+    Timer {
+        due: |shard| shard.leader.stuck_sets.next_step().map(Due::At),
+        action: Action::Batch(|shard, now| Ok(shard.leader.stuck_sets.step(&shard.state, now))),
+    },
     // A schedule is due, or tries its queue again.
     Timer { due: |shard| shard.next_schedule().map(Due::At), action: Action::Batch(|shard, _| Ok(shard.run_schedules())) },
     // A backup may send its next part, or has to end.

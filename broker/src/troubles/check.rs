@@ -68,6 +68,7 @@ pub(crate) fn troubles(queue: &QueueStats, dlq: Option<&QueueStats>, surrounding
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT).then_some(Trouble::NearFull(fill_percent)),
         // A dead letter queue without its source queue waits for an operator, not for consumers.
         (queue.unclaimed > 0 && !queue.holds_dead_letters()).then_some(Trouble::NeverConsumed(queue.unclaimed)),
+        (queue.stuck_sets > 0).then_some(Trouble::StuckSets(queue.stuck_sets)),
         (queue.schedule_overdue_ms >= LATE_MS).then_some(Trouble::ScheduleWaits(queue.schedule_overdue_ms)),
         (queue.schedule_ahead_ms >= LATE_MS).then_some(Trouble::ClockSetBack(queue.schedule_ahead_ms)),
     ];

@@ -1,7 +1,7 @@
 //! The commands that `status` and `explain` suggest. Each one works when it is pasted into a POSIX shell.
 //!
-//! Names of queues, groups and schedules need no quotes. A message is named by its position, never by its key. Only a lane has a name that
-//! a publisher chooses freely. No remedy deletes more than one message.
+//! Names of queues, groups and schedules need no quotes. A message is named by its position, never by its key. Only lanes and sets have
+//! names that a publisher chooses freely. No remedy deletes more than one message.
 
 use qwerq_core::Seq;
 use qwerq_core::dispatch::{Obstacle, Scope};
@@ -90,6 +90,20 @@ pub(crate) fn dead_letters_by_error(queue: &str) -> wire::Remedy {
     Line::of_queue("dlq-list", "Show dead letters", queue).flag("--by-error").0
 }
 
+/// Ends the wait of a set. If its delay key cannot be typed, the command lists the delayed messages instead.
+pub(crate) fn release(queue: &str, delay_key: &str) -> wire::Remedy {
+    if can_be_typed(delay_key) {
+        Line::of_queue("message-release", "Stop waiting", queue).with("--delay-key", "delay_key", delay_key).0
+    } else {
+        Line::of_queue("message-list", "Show delayed messages", queue).with("--state", "state", "delayed").0
+    }
+}
+
+/// A terminal shows a control character in another form, and a word with a dash in front is a flag.
+fn can_be_typed(word: &str) -> bool {
+    !word.starts_with('-') && !word.contains(printable::is_control)
+}
+
 pub(crate) fn redrive(queue: &str) -> wire::Remedy {
     of_queue("dlq-redrive", "Redrive", queue)
 }
@@ -129,8 +143,7 @@ pub(crate) fn update_schedules() -> wire::Remedy {
 
 /// What helps against the obstacle of the message `seq`, which is in `lane`. `None`: nothing needs to be done.
 pub(crate) fn of_obstacle(obstacle: &Obstacle, queue: &str, group: &str, seq: Seq, lane: &str) -> Option<wire::Remedy> {
-    // A terminal shows a control character in another form, and a word with a dash in front is a flag.
-    let can_be_typed = !lane.starts_with('-') && !lane.contains(printable::is_control);
+    let can_be_typed = can_be_typed(lane);
     let lanes = || of_queue("lane-list", "Show the lanes", queue);
     let line = |scope, verb: &str, label| {
         let of_lane = || Line::new(&format!("lane-{verb}"), label).with("", "lane", lane).with("-q", "queue", queue);

@@ -43,6 +43,8 @@ pub enum Trouble {
     NearFull(u64),
     /// So many messages wait, and it has no group.
     NeverConsumed(u64),
+    /// This many messages wait for a set of parts that cannot complete.
+    StuckSets(u64),
     /// A schedule is overdue by so many milliseconds.
     ScheduleWaits(u64),
     /// Schedules rest, because the wall clock is so many milliseconds behind their last time.
@@ -72,6 +74,7 @@ impl Trouble {
             Trouble::Paused(_) => "paused",
             Trouble::NearFull(_) => "near-full",
             Trouble::NeverConsumed(_) => "never-consumed",
+            Trouble::StuckSets(_) => "stuck-sets",
             Trouble::ScheduleWaits(_) => "schedule-waits",
             Trouble::ClockSetBack(_) => "clock-set-back",
         }
@@ -109,6 +112,7 @@ impl Trouble {
             Trouble::Paused(Some(groups)) => counted(groups, "group paused", "groups paused"),
             Trouble::NearFull(percent) => format!("{percent}% full"),
             Trouble::NeverConsumed(waiting) => format!("never consumed, {} waiting", count(waiting)),
+            Trouble::StuckSets(sets) => counted(sets, "set of parts stuck", "sets of parts stuck"),
             Trouble::ScheduleWaits(ms) => format!("schedule waits for {}", age(ms)),
             Trouble::ClockSetBack(ms) => format!("schedule rests for {}", age(ms)),
         }
@@ -132,6 +136,7 @@ impl Trouble {
             Trouble::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Trouble::Paused(_) => (8, 0),
+            Trouble::StuckSets(sets) => (6, sets),
             Trouble::NearFull(percent) => (5, percent),
             Trouble::InvalidMessages(messages) | Trouble::Unmatched(messages) | Trouble::Unevaluated(messages) => (4, messages),
             Trouble::UnregisteredContract(messages) => (3, messages),

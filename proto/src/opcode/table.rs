@@ -95,6 +95,8 @@ macro_rules! opcode_table {
                     repeat: unless_naming_a_message, id: always, feature: FlowControl("cancelling a delayed message"),
                     needs: Right(Publish), queue: queue
                 };
+                SetRelease = 0xa6, "SET_RELEASE", client, SetRelease -> SetReleased
+                    { feature: V0_1_2("releasing a set of parts"), needs: Right(Manage), queue: queue, audit: "message.release" };
                 PeekDelayed = 0xa2, "PEEK_DELAYED", client, PeekDelayed -> StoredPage
                     { repeat: always, feature: FlowControl("listing delayed messages"), needs: Right(Look), queue: queue, large: true };
                 Dump = 0xa4, "DUMP", client, Dump -> StoredPage
@@ -195,6 +197,7 @@ macro_rules! opcode_table {
                 MessagesPurged = 0xe9, "MESSAGES_PURGED", broker, MessagesPurged;
                 Explained = 0x6b, "EXPLAINED", broker, Explained;
                 DelayedCancelled = 0xa1, "DELAYED_CANCELLED", broker, DelayedCancelled;
+                SetReleased = 0xa7, "SET_RELEASED", broker, Parts;
                 StoredPage = 0xa3, "STORED_PAGE", broker, StoredPage;
                 Redriven = 0x6e, "REDRIVEN", broker, Redriven;
                 SchemaClientsResponse = 0x74, "SCHEMA_CLIENTS_RESPONSE", broker, SchemaClients;

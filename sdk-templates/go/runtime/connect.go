@@ -28,6 +28,8 @@ const (
 	featureCluster = "cluster"
 	// All that brokers know from this version on.
 	featureV011 = "0.1.1"
+	// A broker that has featureV012 grants it together with featureV011.
+	featureV012 = "0.1.2"
 )
 
 // link is a connection on which HELLO has been said and answered.
@@ -49,6 +51,7 @@ type agreed struct {
 	cluster        bool          // the broker is a node of a cluster, so that another one may take over
 	flowControl    bool          // the broker knows lanes, priorities, limits and delay keys
 	v011           bool          // the broker has the feature `0.1.1`
+	v012           bool          // the broker has the feature `0.1.2`
 }
 
 // refusedHello is the broker's answer no, which another attempt would not change.
@@ -257,6 +260,7 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 		heartbeat: heartbeat, silence: 2 * heartbeat, cluster: slices.Contains(ack.Features, featureCluster),
 		flowControl: slices.Contains(ack.Features, featureFlowControl),
 		v011:        slices.Contains(ack.Features, featureV011),
+		v012:        slices.Contains(ack.Features, featureV012),
 		version:     ack.BrokerVersion,
 	}
 	if a.maxFrameBytes == 0 {

@@ -18,7 +18,7 @@ type DeadLetter struct {
 	ID MessageID
 	// Position is that in the dead letter queue.
 	Position uint64
-	// Reason is "max-deliveries", "rejected", "invalid", "expired", "damaged" or "unmatched".
+	// Reason is "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched" or "parts-failed".
 	Reason string
 	// Error is what the consumer said, or the violation of the contract.
 	Error string

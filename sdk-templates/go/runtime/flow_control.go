@@ -98,6 +98,12 @@ func (c *Client) withoutV011(b *batch) *batch {
 	return c.keep(b, may, func() error { return unsupported("unique keys, MaxDelay and parts", !b.lostAt.IsZero()) })
 }
 
+// withoutV012 is the same for the feature `0.1.2`.
+func (c *Client) withoutV012(b *batch) *batch {
+	may := func(e *entry) bool { return !e.receipt.needsV012 }
+	return c.keep(b, may, func() error { return unsupported("a set that requires success", !b.lostAt.IsZero()) })
+}
+
 // unsupported: the broker lacks the feature, which `what` needs. With maybeStored an earlier connection has sent the request to a newer broker.
 func unsupported(what string, maybeStored bool) error {
 	err := &Error{Code: ErrUnsupported, Name: ErrUnsupported.String(), Message: "the broker is too old for " + what + "; update the broker"}

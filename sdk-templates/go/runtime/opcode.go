@@ -89,6 +89,8 @@ const (
 	opPeekDelayed           opcode = 0xa2
 	opStoredPage            opcode = 0xa3
 	opDump                  opcode = 0xa4
+	opSetRelease            opcode = 0xa6
+	opSetReleased           opcode = 0xa7
 	opScheduleCreate        opcode = 0xa8
 	opScheduleUpdate        opcode = 0xa9
 	opSchedulePause         opcode = 0xaa
@@ -212,6 +214,8 @@ var opcodeNames = map[opcode]string{
 	opPeekDelayed:           "PEEK_DELAYED",
 	opStoredPage:            "STORED_PAGE",
 	opDump:                  "DUMP",
+	opSetRelease:            "SET_RELEASE",
+	opSetReleased:           "SET_RELEASED",
 	opScheduleCreate:        "SCHEDULE_CREATE",
 	opScheduleUpdate:        "SCHEDULE_UPDATE",
 	opSchedulePause:         "SCHEDULE_PAUSE",

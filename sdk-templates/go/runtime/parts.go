@@ -17,8 +17,12 @@ const partsMax = 100_000
 // Parts: the message waits until so many parts have ended. It needs a DelayKey, and a Delay as its deadline. PublishParts publishes a whole set in one call.
 func Parts(count int) PublishOption { return func(o *publishOptions) { o.parts = &count } }
 
-// PartsGroup names the consumer group that ends the parts which the message waits for. It is needed if their queue has several.
+// PartsGroup names the consumer group that ends the parts which the message waits for. The default is the oldest group of their queue.
 func PartsGroup(name string) PublishOption { return func(o *publishOptions) { o.partsGroup = name } }
+
+// RequireSuccess delivers a message that waits for parts only if every part is acknowledged. Otherwise the message becomes a dead letter with the reason
+// "parts-failed". Pass it to AfterParts. With a broker older than 0.1.2 the publish fails with ErrUnsupported.
+func RequireSuccess() PublishOption { return func(o *publishOptions) { o.requireSuccess = true } }
 
 // Part names one part of the message that waits in Queue under DelayKey.
 type Part struct {
@@ -39,6 +43,8 @@ func (o *publishOptions) checkParts() error {
 	switch {
 	case o.parts == nil && o.partsGroup != "":
 		return Fail(ErrInvalidArgument, "PartsGroup is for the message that waits for parts; give it to AfterParts, or add Parts")
+	case o.parts == nil && o.requireSuccess:
+		return Fail(ErrInvalidArgument, "RequireSuccess is for the message that waits for parts; give it to AfterParts, or add Parts")
 	case o.parts != nil && (*o.parts < 0 || *o.parts > partsMax):
 		return Fail(ErrInvalidArgument, fmt.Sprintf("the set has %d parts; use from 0 to %d", *o.parts, partsMax))
 	case o.uniqueKey != "" && (o.parts != nil || o.part != nil):
@@ -55,7 +61,7 @@ func (o *publishOptions) checkParts() error {
 // appendParts appends the two fields of a PublishItem.
 func appendParts(buf []byte, o *publishOptions) []byte {
 	if o.parts != nil {
-		buf = appendBytes(buf, itemParts, marshal(&wireParts{Count: uint32(*o.parts), Group: o.partsGroup}))
+		buf = appendBytes(buf, itemParts, marshal(&wireParts{Count: uint32(*o.parts), Group: o.partsGroup, RequireSuccess: o.requireSuccess}))
 	}
 	if o.part != nil {
 		part := wirePart{Queue: o.part.Queue, DelayKey: o.part.DelayKey, Index: uint32(o.part.Index)}
@@ -122,7 +128,8 @@ func (c *Client) PublishParts(ctx context.Context, queue string, parts []Outgoin
 }
 
 // PublishParts publishes up to 100,000 parts to this queue, and the message that follows them. The options are for the parts, as in PublishAll. After a
-// failure repeat the whole call: each part counts once. After a *BatchError the message is stored, and comes at its deadline unless you repeat the call.
+// failure, repeat the call with the same parts in the same order. The broker skips the parts that it already has, and refuses different ones.
+// After a *BatchError the message is stored, and comes at its deadline unless you repeat the call.
 func (q *Queue[M]) PublishParts(ctx context.Context, parts []M, after AfterParts, options ...PublishOption) (PublishedParts, error) {
 	outgoing, err := encodeAll(parts, options)
 	if err != nil {

@@ -101,6 +101,7 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
 	receipt.end, receipt.needsFlowControl, receipt.needsV011 = end, encoded.needsFlowControl, encoded.needsV011
+	receipt.needsV012 = encoded.needsV012
 	if is == unattended {
 		receipt.submittedTo = to.queue
 	}
@@ -182,6 +183,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 		item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 		receipt := b.append(item, keyed, retry, 0, 0)
 		receipt.end, receipt.needsFlowControl, receipt.needsV011 = ends[i], encoded.needsFlowControl, encoded.needsV011
+		receipt.needsV012 = encoded.needsV012
 	}
 	c.mu.Unlock()
 	if err := c.checkFrame(len(b.items)); err != nil {
@@ -250,6 +252,7 @@ type encoded struct {
 	keyed            bool
 	needsFlowControl bool
 	needsV011        bool
+	needsV012        bool
 }
 
 func (m *Outgoing) options() (o publishOptions) {
@@ -265,5 +268,5 @@ func (m *Outgoing) encode(to destination) (encoded, error) {
 		return encoded{}, err
 	}
 	item := make([]byte, 0, len(m.Payload)+64)
-	return encoded{appendItem(item, m.Payload, &o), o.idempotencyKey != "", o.needFlowControl(), o.needV011()}, nil
+	return encoded{appendItem(item, m.Payload, &o), o.idempotencyKey != "", o.needFlowControl(), o.needV011(), o.requireSuccess}, nil
 }

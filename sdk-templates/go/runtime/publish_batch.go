@@ -66,6 +66,7 @@ type Receipt struct {
 	generation       *generation
 	needsFlowControl bool
 	needsV011        bool
+	needsV012        bool
 	submittedTo      string // the queue, if the program may never ask for the result
 }
 

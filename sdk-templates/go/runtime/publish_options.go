@@ -34,6 +34,7 @@ type publishOptions struct {
 	uniqueKey      string
 	parts          *int
 	partsGroup     string
+	requireSuccess bool
 	part           *Part
 	each           func(place int) []PublishOption
 }
@@ -211,7 +212,7 @@ type Published struct {
 	Delayed bool
 	// SchemaVersion is the contract version that accepted it; 0 on a queue without one.
 	SchemaVersion uint32
-	// Duplicate: the idempotency key, the unique key or the set of parts was known, and nothing was stored.
+	// Duplicate: the idempotency key, the unique key, the set or the part was known, and nothing was stored.
 	Duplicate bool
 	// ContractUnknown: the broker does not know the contract that this publisher was generated from; the active version judged instead.
 	ContractUnknown bool

@@ -180,3 +180,14 @@ func TestAnIDIsReadFromItsText(t *testing.T) {
 		}
 	}
 }
+
+func TestABrokerThatWouldIgnoreRequireSuccessGetsNoSuchSet(t *testing.T) {
+	_, c, _ := dialNewBroker(t)
+	_, err := c.PublishParts(t.Context(), "pages", []Outgoing{{}}, c.AfterParts("reports", nil, "may", time.Hour, RequireSuccess()))
+	if !errors.Is(err, ErrUnsupported) {
+		t.Error(err)
+	}
+	if _, err := c.Publish(t.Context(), "pages", nil, RequireSuccess()); !errors.Is(err, ErrInvalidArgument) {
+		t.Error(err)
+	}
+}

@@ -395,6 +395,9 @@ func (s *session) sendPublishes() {
 		if b = c.inTime(b); b != nil && !s.agreed.flowControl {
 			b = c.withoutFlowControl(b)
 		}
+		if b != nil && !s.agreed.v012 {
+			b = c.withoutV012(b)
+		}
 		if b != nil && !s.agreed.v011 {
 			b = c.withoutV011(b)
 		}

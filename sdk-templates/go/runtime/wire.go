@@ -60,9 +60,10 @@ type wirePublishItem struct {
 }
 
 type wireParts struct {
-	Count uint32 `wire:"1,count"`
-	Group string `wire:"2,group"`
-	Ended []byte `wire:"3,ended"`
+	Count          uint32 `wire:"1,count"`
+	Group          string `wire:"2,group"`
+	Ended          []byte `wire:"3,ended"`
+	RequireSuccess bool   `wire:"4,require_success"`
 }
 
 type wirePart struct {
@@ -669,6 +670,11 @@ type wireCancelDelayed struct {
 	Queue    string `wire:"1,queue"`
 	DelayKey string `wire:"2,delay_key"`
 	ID       []byte `wire:"3,id"`
+}
+
+type wireSetRelease struct {
+	Queue    string `wire:"1,queue"`
+	DelayKey string `wire:"2,delay_key"`
 }
 
 type wireDelayedCancelled struct {

@@ -116,6 +116,8 @@ var messageOf = map[string]any{
 	"SCHEMA_RETIRE":           wireSchemaSelect{},
 	"SEEK":                    wireGroupRequest{},
 	"SETTLED":                 wireSettled{},
+	"SET_RELEASE":             wireSetRelease{},
+	"SET_RELEASED":            wireParts{},
 	"STATUS":                  wireStatus{},
 	"STATUS_RESPONSE":         wireStatusResponse{},
 	"STORED_PAGE":             wireStoredPage{},

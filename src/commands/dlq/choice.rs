@@ -23,7 +23,7 @@ use crate::output::{self, Output};
 const PAGE: u64 = 256;
 
 /// Why a message becomes a dead letter.
-const REASONS: &[&str] = &["max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched"];
+const REASONS: &[&str] = &["max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched", "parts-failed"];
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Which dead letters")]

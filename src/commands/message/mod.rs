@@ -4,6 +4,7 @@
 
 mod change;
 mod list;
+mod release;
 mod show;
 pub(super) mod view;
 
@@ -53,6 +54,10 @@ enum MessageCommand {
     #[command(after_help = "`message reject` keeps the message as a dead letter instead.\n\n\
         Examples:\n  qwer-q message drop orders -g billing --seq 1200")]
     Drop(change::DropArgs),
+    /// Release a message that waits for parts, as its deadline would
+    #[command(after_help = "Parts that have not ended count as missing. A message that requires success becomes a dead letter.\n\n\
+        Examples:\n  qwer-q message release reports --delay-key may")]
+    Release(release::ReleaseArgs),
 }
 
 pub(crate) fn run(args: MessageArgs) -> Result<(), Failure> {
@@ -63,6 +68,7 @@ pub(crate) fn run(args: MessageArgs) -> Result<(), Failure> {
             MessageCommand::Retry(args) => change::retry(args).await,
             MessageCommand::Reject(args) => change::reject(args).await,
             MessageCommand::Drop(args) => change::drop(args).await,
+            MessageCommand::Release(args) => release::run(args).await,
         }
     })
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq::PublishOptions;
-use qwerq_proto::duration;
 use qwerq_proto::parts::PARTS_MAX;
+use qwerq_proto::{duration, wire};
 
 use crate::input::message_option::{parse_part_of, parse_unique_key};
 
@@ -20,9 +20,12 @@ pub(super) struct TieArgs {
     /// Deliver when this number of parts have ended. --delay is the deadline
     #[arg(long, value_name = "N", requires = "delay_key", value_parser = clap::value_parser!(u32).range(..=i64::from(PARTS_MAX)))]
     parts: Option<u32>,
-    /// The consumer group that ends the parts [default: the only group of their queue]
+    /// The consumer group that ends the parts [default: the oldest group of their queue]
     #[arg(long, value_name = "GROUP", requires = "parts")]
     parts_group: Option<String>,
+    /// Deliver only if all parts are acknowledged; otherwise the message becomes a dead letter
+    #[arg(long, requires = "parts")]
+    require_success: bool,
     /// Publish parts of the message that waits in this queue under this delay key
     #[arg(long, value_name = "QUEUE/KEY", value_parser = parse_part_of)]
     part_of: Option<(String, String)>,
@@ -44,6 +47,8 @@ impl TieArgs {
             (true, _, true) => "the unique key or the idempotency key",
             (_, true, false) => "the set of parts",
             (_, true, true) => "the set of parts or the idempotency key",
+            (false, false, false) if self.part_of.is_some() => "the part",
+            (false, false, true) if self.part_of.is_some() => "the part or the idempotency key",
             (false, false, _) => "the idempotency key",
         }
     }
@@ -57,7 +62,8 @@ impl TieArgs {
             options = options.unique_key(key);
         }
         if let Some(count) = self.parts {
-            options = options.parts(count, self.parts_group.as_deref());
+            let group = self.parts_group.clone().unwrap_or_default();
+            options = options.raw_parts(wire::Parts { count, group, require_success: self.require_success, ..wire::Parts::default() });
         }
         match &self.part_of {
             Some((queue, key)) => options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(before), None),

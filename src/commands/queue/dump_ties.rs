@@ -17,16 +17,23 @@ pub(super) struct DumpedParts {
     group: String,
     #[serde(default)]
     ended_base64: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    require_success: bool,
 }
 
 impl DumpedParts {
     pub(super) fn new(parts: wire::Parts) -> DumpedParts {
-        DumpedParts { count: parts.count, group: parts.group, ended_base64: BASE64.encode(parts.ended) }
+        DumpedParts {
+            count: parts.count,
+            group: parts.group,
+            ended_base64: BASE64.encode(parts.ended),
+            require_success: parts.require_success,
+        }
     }
 
     pub(super) fn read(self) -> Result<wire::Parts, String> {
         let ended = BASE64.decode(self.ended_base64).map_err(|error| format!("ended_base64: {error}"))?;
-        Ok(restored(self.count, self.group, ended))
+        Ok(wire::Parts { require_success: self.require_success, ..restored(self.count, self.group, ended) })
     }
 }
 
@@ -73,5 +80,5 @@ pub(super) fn take_headers(headers: &mut Vec<(String, String)>) -> Result<Option
 
 /// By an `ended` that is not empty, the broker tells a restored set from a new one.
 fn restored(count: u32, group: String, ended: Vec<u8>) -> wire::Parts {
-    wire::Parts { count, group, ended: if ended.is_empty() { vec![0] } else { ended }.into() }
+    wire::Parts { count, group, ended: if ended.is_empty() { vec![0] } else { ended }.into(), require_success: false }
 }

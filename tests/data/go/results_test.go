@@ -133,6 +133,13 @@ func TestUniqueKeysLongestDelaysAndPartsReachTheBroker(t *testing.T) {
 	if quote, err := c.Reports.Wait(ctx, set.After.ID, hour); err != nil || quote.GetCents() != 210 {
 		t.Error(quote, err)
 	}
+	strict, err := c.Pages.PublishParts(ctx, pages, c.Reports.AfterParts(&shopv1.QuoteRequest{}, "strict", hour, qwerq.RequireSuccess()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Reports.Wait(ctx, strict.After.ID, hour); !errors.Is(err, qwerq.ErrMessageFailed) {
+		t.Error(err)
+	}
 	soon := request(t, c, "free", qwerq.Delay(hour), qwerq.DelayKey("june"), qwerq.MaxDelay(10*time.Millisecond))
 	if _, err := c.Reports.Wait(ctx, soon, hour); err != nil {
 		t.Error(err)

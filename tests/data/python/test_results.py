@@ -159,6 +159,23 @@ def test_a_message_follows_its_parts_and_counts_them_also_after_a_repeated_call(
         assert q.orders.publish(Order(), part=qwerq.Part("march", 0, "reports", first.waiting.id)).late
 
 
+def test_a_repeat_needs_no_key_and_a_set_can_require_success() -> None:
+    with sync.connect(ADDRESS) as q:
+        pages = q.client.queue("strict-pages")
+
+        def publish(*rows: bytes) -> qwerq.PublishedParts:
+            return pages.publish_parts(rows, q.reports, ReportRequest(), deadline=3600, delay_key="strict", require_success=True)
+
+        waiting, _ = publish(b"a", b"b")
+        pages.fetch(1)[0].ack_confirmed()
+        with pytest.raises(qwerq.BatchError, match="different content"):
+            publish(b"b", b"a")
+        assert [part.duplicate for part in publish(b"a", b"b").parts] == [True, True]
+        pages.fetch(1)[0].reject_confirmed("no")
+        with pytest.raises(qwerq.RefusedError, match="only 1 of 2 parts succeeded"):
+            q.reports.wait(waiting.id, PATIENCE)
+
+
 def wrong_types(q: queues.Queues, worker: qwerq.Worker) -> None:
     """Never called. An ignore that is not needed is an error, so mypy must refuse each of these."""
 

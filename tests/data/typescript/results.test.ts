@@ -151,6 +151,19 @@ test("a_message_follows_its_parts_and_counts_them_also_after_a_repeated_call", a
   assert.equal((await q.orders.publish({}, { part: { queue: "reports", delayKey: "march", index: 0, id: first.waiting.id } })).late, true);
 });
 
+test("a_repeat_needs_no_key_and_a_set_can_require_success", async (t) => {
+  const { client } = await connected(t);
+  const options = { delayKey: "strict", deadlineMs: 3_600_000, requireSuccess: true };
+  const publish = (...rows: number[]): ReturnType<typeof client.publishParts> =>
+    client.publishParts("strict-pages", rows.map((row) => ({ payload: Uint8Array.of(row) })), { queue: "reports", payload: new Uint8Array() }, options);
+  const { waiting } = await publish(1, 2);
+  await (await client.fetch("strict-pages", { max: 1 }))[0]?.ackConfirmed();
+  await assert.rejects(publish(2, 1), /different content/);
+  assert.deepEqual((await publish(1, 2)).parts.map(({ duplicate }) => duplicate), [true, true]);
+  await (await client.fetch("strict-pages", { max: 1 }))[0]?.rejectConfirmed("no");
+  await assert.rejects(client.wait("reports", waiting.id, PATIENCE_MS), /only 1 of 2 parts succeeded/);
+});
+
 /** Never called: the compiler must refuse each of these. */
 export function wrongTypes(q: Queues): void {
   // @ts-expect-error A report has no month.

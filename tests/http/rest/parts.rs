@@ -46,3 +46,21 @@ fn a_part_needs_both_rights_also_beside_a_message_that_breaks_the_contract() {
         ask(broker.http, "POST", "/api/v1/queues/pages/messages", &headers, body.to_string().as_bytes()).problem(403, "forbidden");
     }
 }
+
+#[test]
+fn a_released_set_that_requires_success_becomes_a_dead_letter() {
+    let broker = Broker::start(&[]);
+    let waiting = json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 1, "require_success": true}});
+    post(&broker, "/api/v1/queues/reports/messages", &waiting).ok();
+    let part = |body: u32| {
+        post(&broker, "/api/v1/queues/pages/messages", &json!({"body": body, "part": {"queue": "reports", "delay_key": "may", "index": 0}}))
+    };
+    assert_eq!([&part(1).ok()["duplicate"], &part(1).ok()["duplicate"]], [false, true]);
+    part(2).problem(400, "invalid-argument");
+
+    let release = || post(&broker, "/api/v1/queues/reports/delayed/release", &json!({"delay_key": "may"}));
+    let parts = json!({"count": 1, "acknowledged": 0, "failed": 0, "missing": 1, "require_success": true});
+    assert_eq!(release().ok(), json!({"parts": parts, "dead_lettered": true}));
+    assert_eq!(get(&broker, "/api/v1/queues/reports/dlq").ok()["letters"][0]["reason"], "parts-failed");
+    release().problem(404, "message-not-found");
+}

@@ -9,6 +9,7 @@ use crate::delayed::DelayedMessage;
 use crate::ids::{Millis, QueueId};
 use crate::lane_counts::LaneCounts;
 use crate::queue::Queue;
+use crate::roster::PartIdentity;
 
 /// What one batch does to the delay keys of one queue.
 #[derive(Debug, Clone, Default)]
@@ -17,6 +18,8 @@ pub(super) struct PendingDelayKeys {
     holders: FxHashMap<Box<str>, Option<(Millis, DelayedMessage)>>,
     /// The ties of those that have one.
     ties: FxHashMap<Box<str>, Holder>,
+    /// The parts that the batch publishes for the last holder of each key, by index, each with its queue.
+    pub(super) parts: FxHashMap<Box<str>, FxHashMap<u32, (QueueId, PartIdentity)>>,
     /// The messages that the batch removes.
     pub(super) freed_messages: u64,
     /// Their bytes.
@@ -53,6 +56,7 @@ impl Pending {
         let pending = self.queues.entry(queue).or_default();
         pending.delay_keys.holders.insert(delay_key.into(), next);
         pending.delay_keys.ties.remove(delay_key);
+        pending.delay_keys.parts.remove(delay_key);
         if let Some(gone) = gone {
             pending.delay_keys.freed_messages += 1;
             pending.delay_keys.freed_bytes += u64::from(gone.size);

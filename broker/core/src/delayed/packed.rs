@@ -82,6 +82,18 @@ impl Packed {
         }
         Some(removed)
     }
+
+    /// Removes the entries from `first` through `last`. It drops whole blocks without reading them.
+    pub(crate) fn remove_range(&mut self, first: DelayedKey, last: DelayedKey) {
+        let inside: Vec<_> = self.blocks.range(first..=last).filter(|(_, block)| block.last <= last).map(|(start, _)| *start).collect();
+        for start in inside {
+            self.blocks.remove(&start);
+        }
+        let rest: Vec<_> = self.since(first).map(|(key, _)| key).take_while(|key| *key <= last).collect();
+        for key in rest {
+            self.remove(key, |_| ());
+        }
+    }
 }
 
 impl Block {

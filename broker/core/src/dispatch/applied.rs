@@ -102,7 +102,7 @@ impl Dispatch {
                 self.settled(state, GroupKey { queue: *queue, group: *group }, seqs.iter().copied());
             }
             Origin::Failed { queue, group: None, seqs } | Origin::Redriven { from: queue, seqs, .. } => self.removed(state, *queue, seqs),
-            Origin::Due { .. } | Origin::Invalid { .. } | Origin::Scheduled(_) => {}
+            Origin::Due { .. } | Origin::PartsFailed { .. } | Origin::Invalid { .. } | Origin::Scheduled(_) => {}
         }
     }
 

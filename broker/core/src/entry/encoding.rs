@@ -94,6 +94,11 @@ impl Entry {
                 put_varint(out, ids.len() as u64);
                 ids.iter().for_each(|id| out.extend_from_slice(&id.0));
             }
+            Body::ExpiryPostponed { queue, seq, expires_at } => {
+                put_varint(out, u64::from(queue.0));
+                put_varint(out, *seq);
+                put_varint(out, *expires_at);
+            }
             Body::TtlExtended { queue, ttl_ms } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, *ttl_ms);
@@ -214,6 +219,7 @@ impl Body {
                 queue: queue(from)?,
                 ids: (0..from.count("ids")?).map(|_| from.array().map(crate::MessageId)).collect::<Result<_, _>>()?,
             },
+            EntryKind::ExpiryPostponed => Body::ExpiryPostponed { queue: queue(from)?, seq: from.varint()?, expires_at: from.varint()? },
             EntryKind::TtlExtended => Body::TtlExtended { queue: queue(from)?, ttl_ms: from.varint()? },
             EntryKind::Floor => Body::Floor { queue: queue(from)?, to: from.varint()? },
             EntryKind::QueueCreated => {
@@ -336,6 +342,7 @@ mod tests {
             }),
             Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
+            Body::ExpiryPostponed { queue: QueueId(1), seq: 7, expires_at: 60_000 },
             Body::Settle(Settle { queue: QueueId(1), group: GroupId(2), seqs: vec![5, 6, 7, 3, u64::MAX, 0] }),
             Body::AttemptEnded(AttemptEnded {
                 queue: QueueId(1),

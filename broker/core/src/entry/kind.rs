@@ -25,6 +25,7 @@ stored_kinds! {
         Sought = 17, since FIRST;
         SettledThrough = 18, since FIRST;
         DelayedKeysForgotten = 27, since V0_1_1;
+        ExpiryPostponed = 29, since V0_1_2;
         SchemaRetired = 30, since FIRST;
         SchemaDeleted = 31, since FIRST;
         SchemaRefreshed = 32, since FIRST;
@@ -84,6 +85,7 @@ impl Body {
             Body::Leased(_) => EntryKind::Leased,
             Body::DelayedKeysForgotten { .. } => EntryKind::DelayedKeysForgotten,
             Body::TtlExtended { .. } => EntryKind::TtlExtended,
+            Body::ExpiryPostponed { .. } => EntryKind::ExpiryPostponed,
             Body::Skipped { kind } => return *kind,
         };
         kind.byte()

@@ -65,6 +65,15 @@ pub enum Body {
         /// How long.
         ttl_ms: u64,
     },
+    /// One stored message expires no sooner than this.
+    ExpiryPostponed {
+        /// Which queue.
+        queue: QueueId,
+        /// Which message.
+        seq: Seq,
+        /// The new expiry, or 0 for never.
+        expires_at: Millis,
+    },
     /// Everything below a sequence is removed, for all groups.
     Floor {
         /// Which queue.

@@ -26,6 +26,13 @@ pub enum Origin {
         /// The delayed messages.
         keys: Vec<DelayedKey>,
     },
+    /// They required all of their parts to succeed, and go to the queue's dead letters instead of falling due. It needs format 10.
+    PartsFailed {
+        /// Which queue.
+        queue: QueueId,
+        /// The delayed messages.
+        keys: Vec<DelayedKey>,
+    },
     /// A group is done with them, and they go to the queue's dead letters.
     Failed {
         /// Which queue.
@@ -42,7 +49,7 @@ pub enum Origin {
         /// How many.
         count: usize,
     },
-    /// Dead letters go to a queue again.
+    /// Dead letters go to a queue again. If both queues are the same, a message is stored anew with a higher priority.
     Redriven {
         /// The dead letter queue.
         from: QueueId,
@@ -62,7 +69,7 @@ impl Origin {
     #[must_use]
     pub fn count(&self) -> usize {
         match self {
-            Origin::Due { keys, .. } => keys.len(),
+            Origin::Due { keys, .. } | Origin::PartsFailed { keys, .. } => keys.len(),
             Origin::Failed { seqs, .. } | Origin::Redriven { seqs, .. } => seqs.len(),
             Origin::Invalid { count, .. } => *count,
             Origin::Scheduled(_) => 1,
@@ -71,8 +78,8 @@ impl Origin {
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Origin::Due { queue, keys } => {
-                out.push(1);
+            Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => {
+                out.push(if matches!(self, Origin::Due { .. }) { 1 } else { 8 });
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, keys.len() as u64);
                 for key in keys {
@@ -107,19 +114,20 @@ impl Origin {
 
     fn decode(from: &mut Decoder<'_>) -> Result<Origin, DecodeError> {
         Ok(match from.byte()? {
-            1 => {
-                let queue = queue(from)?;
-                let count = from.count("delayed messages")?;
-                let keys = (0..count).map(|_| Ok(DelayedKey { due: from.varint()?, number: from.varint()? }));
-                Origin::Due { queue, keys: keys.collect::<Result<_, DecodeError>>()? }
-            }
+            1 => Origin::Due { queue: queue(from)?, keys: delayed_keys(from)? },
             2 => Origin::Failed { queue: queue(from)?, group: optional_group(from)?, seqs: seqs(from)? },
             3 => Origin::Invalid { queue: queue(from)?, count: from.count("invalid messages")? },
             4 => Origin::Redriven { from: queue(from)?, seqs: seqs(from)?, to: queue(from)?, only: optional_group(from)? },
             5 => Origin::Scheduled(Box::new(Run::decode(from)?)),
+            8 => Origin::PartsFailed { queue: queue(from)?, keys: delayed_keys(from)? },
             other => return Err(DecodeError::Newer { what: "origin", number: u64::from(other) }),
         })
     }
+}
+
+fn delayed_keys(from: &mut Decoder<'_>) -> Result<Vec<DelayedKey>, DecodeError> {
+    let count = from.count("delayed messages")?;
+    (0..count).map(|_| Ok(DelayedKey { due: from.varint()?, number: from.varint()? })).collect()
 }
 
 pub(super) fn put_optional_group(out: &mut Vec<u8>, group: Option<GroupId>) {

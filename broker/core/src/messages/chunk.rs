@@ -90,6 +90,13 @@ impl Chunk {
         all.filter(|(at, expiry)| *expiry != 0 && self.present.has(*at)).map(|(at, expiry)| (at as u64, expiry))
     }
 
+    /// Changes the expiry of a stored message that has one.
+    pub(super) fn replace_expiry(&mut self, at: usize, expires_at: Millis) {
+        let slot = self.slot(at);
+        self.expiries[slot] = expires_at;
+        self.note_expiry(expires_at);
+    }
+
     /// Returns whether an expiry has changed.
     pub(super) fn change_expiries(&mut self, change: impl Fn(Millis, Millis) -> Millis) -> bool {
         let mut has_changed = false;

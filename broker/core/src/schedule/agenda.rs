@@ -206,7 +206,7 @@ impl Agenda {
                 // An operator's run is the previous message now.
                 Origin::Scheduled(run) => self.look_at(&run.key),
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => self.wake_among(state, *queue, seqs),
-                Origin::Due { .. } | Origin::Invalid { .. } => {}
+                Origin::Due { .. } | Origin::PartsFailed { .. } | Origin::Invalid { .. } => {}
             },
             Applied::Floored { queue, to, .. } => self.wake(state, *queue, 0..=*to),
             Applied::Sought(queue, _) | Applied::Group(queue, _) | Applied::FilterSet(queue, _) => self.wake(state, *queue, 0..=Seq::MAX),

@@ -14,10 +14,10 @@ use crate::options::QueueOptions;
 use crate::queue::Queue;
 
 impl State {
-    /// How many rows of delayed messages and of ties the next checkpoint must write one by one.
+    /// How many rows of delayed messages, ties and rosters the next checkpoint must write one by one.
     #[must_use]
     pub fn unsaved_delayed(&self) -> usize {
-        self.dirty.delayed.len() + self.dirty.ties.len()
+        self.dirty.delayed.len() + self.dirty.ties.len() + self.dirty.members.len()
     }
 
     pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
@@ -87,6 +87,7 @@ impl Queue {
         let Some(message) = self.delayed.remove(key) else { return false };
         self.stored_lanes.remove(message.properties.lane);
         dirty.ties.extend(self.ties.remove(key).then_some((self.id, key)));
+        dirty.removed_rosters.extend(self.rosters.remove(key.number).then_some((self.id, key.number)));
         if is_first {
             // However many messages fall due, one range deletes their rows.
             let through = dirty.delayed_through.entry(self.id).or_insert(key);

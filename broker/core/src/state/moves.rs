@@ -63,7 +63,10 @@ impl State {
     /// Whether the destination exists. If not, the messages stay where they are.
     fn can_arrive(&self, origin: &Origin) -> bool {
         match origin {
-            Origin::Due { queue, .. } | Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => self.queues.contains_key(queue),
+            Origin::Due { queue, .. }
+            | Origin::Failed { queue, .. }
+            | Origin::Invalid { queue, .. }
+            | Origin::PartsFailed { queue, .. } => self.queues.contains_key(queue),
             Origin::Redriven { to, only, .. } => {
                 self.queues.get(to).is_some_and(|queue| only.is_none_or(|only| queue.groups.contains_key(&only)))
             }
@@ -76,9 +79,9 @@ impl State {
         match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => *queue,
             Origin::Scheduled(run) => run.key.0,
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
+            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
                 // A queue with a contract holds no payload that breaks it.
-                let takes_it = |target: &&Queue| matches!(origin, Origin::Failed { .. }) || target.schemas.active().is_none();
+                let takes_it = |target: &&Queue| !matches!(origin, Origin::Invalid { .. }) || target.schemas.active().is_none();
                 if let Some(target) = self.named_dead_letter_queue(&self.queues[queue]).filter(takes_it) {
                     return target.id;
                 }
@@ -95,7 +98,7 @@ impl State {
     /// Removes messages from their origin. Returns the indexes of those that were there.
     fn take(&mut self, origin: &Origin) -> Vec<usize> {
         match origin {
-            Origin::Due { queue, keys } => self.take_delayed(*queue, keys),
+            Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => self.take_delayed(*queue, keys),
             Origin::Failed { queue, group: Some(group), seqs } => self.take_of_group(*queue, *group, seqs),
             Origin::Failed { queue, group: None, seqs } | Origin::Redriven { from: queue, seqs, .. } => self.take_of_all(*queue, seqs),
             Origin::Invalid { count, .. } => (0..*count).collect(),

@@ -7,10 +7,10 @@ use std::ops::Range;
 use super::State;
 use crate::delayed::DelayedKey;
 use crate::entry::{Endings, Origin};
-use crate::format::Format;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::queue::Queue;
 use crate::record::Outcome;
+use crate::roster::Member;
 use crate::row::{self, RowChange};
 use crate::tie::{NewTie, Part, Set, Tie};
 
@@ -24,11 +24,14 @@ impl State {
     /// Gives a new message its tie. A part is bound to the message that holds its delay key now.
     #[cold]
     pub(super) fn tie(&mut self, now: Millis, id: QueueId, place: DelayedKey, new: &NewTie) {
-        self.uses(Format::V0_1_1);
+        self.uses(new.format());
         let part = new.part.as_ref().and_then(|part| {
             let waiting = self.queue(part.queue)?.delayed.holder(&part.waiting, now)?;
-            Some(Part { queue: part.queue, waiting, index: part.index, is_dead_letter: false })
+            Some(Part { queue: part.queue, waiting, index: part.index, is_dead_letter: false, identity: None })
         });
+        if let Some((part, identity)) = part.zip(new.identity()) {
+            self.put_member(&part, Member { identity, queue: id, place });
+        }
         self.put_tie(id, place, &Tie { latest: new.latest, set: new.set.clone(), part });
     }
 
@@ -44,12 +47,17 @@ impl State {
         let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.ties.is_empty()) else { return };
         let parts: Vec<Part> = ending.iter().filter_map(|at| queue.part_at(endings.seqs[*at])).collect();
         for part in parts {
-            let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting)) else { continue };
-            let Some(set) = &mut tie.set else { continue };
-            let counts = self.queues[&endings.queue].ends_parts(endings.group, set);
-            if counts && set.end(part.index, endings.outcome == Outcome::Acked) {
-                self.put_tie(part.queue, part.waiting, &tie);
-            }
+            self.end_part(&part, endings.queue, endings.group, endings.outcome == Outcome::Acked);
+        }
+    }
+
+    /// Counts a part that `group` of `queue` has ended, if that group ends the parts of its set.
+    fn end_part(&mut self, part: &Part, queue: QueueId, group: Option<GroupId>, is_acknowledged: bool) {
+        let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting)) else { return };
+        let Some(set) = &mut tie.set else { return };
+        let counts = self.queues[&queue].ends_parts(group, set);
+        if counts && set.end(part.index, is_acknowledged) {
+            self.put_tie(part.queue, part.waiting, &tie);
         }
     }
 
@@ -59,7 +67,7 @@ impl State {
     /// that of another group, or of a named dead letter queue.
     pub(super) fn parts_among(&self, origin: &Origin) -> Vec<Option<Part>> {
         let (id, keys, seqs): (_, &[DelayedKey], &[Seq]) = match origin {
-            Origin::Due { queue, keys } => (queue, keys, &[]),
+            Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => (queue, keys, &[]),
             Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => (queue, &[], seqs),
             Origin::Invalid { .. } | Origin::Scheduled(_) => return Vec::new(),
         };
@@ -78,9 +86,14 @@ impl State {
             return;
         }
         for (part, seq) in taken.iter().zip(first..).filter_map(|(at, seq)| Some((parts[*at]?, seq))) {
-            let part = Part { is_dead_letter: matches!(origin, Origin::Failed { .. }), ..part };
-            if self.set_of(&part).is_some() {
-                self.put_tie(to, DelayedKey::of_position(seq), &Tie { latest: 0, set: None, part: Some(part) });
+            let part = Part { is_dead_letter: matches!(origin, Origin::Failed { .. } | Origin::PartsFailed { .. }), ..part };
+            let Some(set) = self.set_of(&part) else { continue };
+            let place = DelayedKey::of_position(seq);
+            self.put_tie(to, place, &Tie { latest: 0, set: None, part: Some(part) });
+            self.follow_member(&part, &set, to, place);
+            if let Origin::PartsFailed { queue, .. } = origin {
+                // The last step of one set is a part of another one.
+                self.end_part(&part, *queue, None, false);
             }
         }
     }
@@ -121,9 +134,13 @@ impl State {
 impl Queue {
     /// Whether a group ends the parts of a set. `None` stands for all groups.
     fn ends_parts(&self, group: Option<GroupId>, set: &Set) -> bool {
+        group.is_none() || group == self.ending_group(set)
+    }
+
+    /// The group that ends the parts of a set, if the queue has it.
+    pub(super) fn ending_group(&self, set: &Set) -> Option<GroupId> {
         // A group that was added later must not end the parts of a set that names none.
-        let ending = if set.group.is_empty() { self.groups.keys().next() } else { self.group_names.get(&*set.group) };
-        group.is_none() || group == ending.copied()
+        if set.group.is_empty() { self.groups.keys().next() } else { self.group_names.get(&*set.group) }.copied()
     }
 
     /// The part that ends with the message at a position.

@@ -126,6 +126,7 @@ impl State {
         }
         self.mend_schedules();
         self.mend_ties();
+        self.mend_rosters();
         self.loaded();
     }
 }

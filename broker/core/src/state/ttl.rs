@@ -3,7 +3,7 @@
 use super::State;
 use crate::entry::Applied;
 use crate::format::Format;
-use crate::ids::{Millis, QueueId};
+use crate::ids::{Millis, QueueId, Seq};
 
 impl State {
     /// Dispatch need not hear of it: a sweep that finds nothing looks for the next expiry.
@@ -14,6 +14,14 @@ impl State {
             |due: Millis, expires_at: Millis| if expires_at > now { expires_at.max(due.saturating_add(ttl_ms)) } else { expires_at };
         self.dirty.chunks.extend(queue.messages.change_expiries(extended).into_iter().map(|chunk| (id, chunk)));
         self.dirty.delayed.extend(queue.delayed.change_expiries(extended).into_iter().map(|key| (id, key)));
+        Applied::Nothing
+    }
+
+    /// The same for one message. The leader has checked that it had not expired.
+    pub(super) fn expiry_postponed(&mut self, id: QueueId, seq: Seq, expires_at: Millis) -> Applied {
+        self.uses(Format::V0_1_2);
+        let chunk = self.queues.get_mut(&id).and_then(|queue| queue.messages.postpone_expiry(seq, expires_at));
+        self.dirty.chunks.extend(chunk.map(|chunk| (id, chunk)));
         Applied::Nothing
     }
 }

@@ -48,7 +48,7 @@ pub(crate) struct LettersQuery {
     group: Option<String>,
     /// Only the message of this id.
     id: Option<String>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
     error: Option<String>,
@@ -77,7 +77,7 @@ pub(crate) struct LetterChoice {
     group: Option<String>,
     /// Only the messages of these ids.
     ids: Option<Vec<String>>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
@@ -168,7 +168,7 @@ pub(crate) async fn list(
 pub(crate) struct KindsQuery {
     /// Only of this group.
     group: Option<String>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
     error: Option<String>,
@@ -231,7 +231,7 @@ pub(crate) struct RedriveRequest {
     group: Option<String>,
     /// Only the messages of these ids.
     ids: Option<Vec<String>>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.

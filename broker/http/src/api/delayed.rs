@@ -1,8 +1,8 @@
-//! /api/v1/queues/{queue}/delayed: the messages that are not due yet, and cancelling one.
+//! /api/v1/queues/{queue}/delayed: the messages that are not due yet, and cancelling or releasing one.
 
 use axum::Json;
 use axum::extract::State;
-use qwerq_json::{Cancelled, DelayedMessage, non_empty};
+use qwerq_json::{Cancelled, DelayedMessage, Released, non_empty};
 use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use super::message::parse_id;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(list_delayed)).routes(routes!(cancel_delayed))
+    OpenApiRouter::new().routes(routes!(list_delayed)).routes(routes!(cancel_delayed)).routes(routes!(release_set))
 }
 
 /// Which delayed messages.
@@ -94,4 +94,29 @@ pub(crate) async fn cancel_delayed(
     let request = wire::CancelDelayed { queue, delay_key: cancel.delay_key.unwrap_or_default(), id };
     let cancelled = session.ask(op::CancelDelayed, &request).await?;
     Ok(Json(Cancelled { removed: cancelled.removed }))
+}
+
+/// The set to release.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SetRelease {
+    /// The delay key of the message that waits for the parts.
+    #[schema(example = "report-may")]
+    delay_key: String,
+}
+
+/// Stop waiting for the missing parts of a set
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/delayed/release", tag = "messages",
+    params(("queue" = String, Path, description = "Its name")),
+    request_body = SetRelease,
+    responses((status = 200, description = "The message is due or a dead letter, as at its deadline", body = Released))
+)]
+pub(crate) async fn release_set(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(release): JsonBody<SetRelease>,
+) -> Result<Json<Released>, Problem> {
+    let parts = session.ask(op::SetRelease, &wire::SetRelease { queue, delay_key: release.delay_key }).await?;
+    Ok(Json(Released::from(&parts)))
 }

@@ -74,8 +74,10 @@ pub(crate) struct NewParts {
     /// How many there are.
     #[schema(maximum = 100_000, example = 100)]
     count: u32,
-    /// The group that ends a part. The default is the only group of the part's queue.
+    /// The group that ends a part. The default is the oldest group of the part's queue.
     group: Option<String>,
+    /// Deliver the message only if all parts are acknowledged, and otherwise make it a dead letter. The default is false.
+    require_success: Option<bool>,
 }
 
 /// The message that waits for a part.
@@ -167,9 +169,14 @@ impl NewMessage {
             attachment: bytes::Bytes::new(),
             max_delay_ms: self.max_delay_ms,
             unique_key: self.unique_key.unwrap_or_default(),
-            parts: self
-                .parts
-                .map(|NewParts { count, group }| Box::new(wire::Parts { count, group: group.unwrap_or_default(), ended: Bytes::new() })),
+            parts: self.parts.map(|NewParts { count, group, require_success }| {
+                Box::new(wire::Parts {
+                    count,
+                    group: group.unwrap_or_default(),
+                    ended: Bytes::new(),
+                    require_success: require_success.unwrap_or(false),
+                })
+            }),
             part: self.part.map(NewPart::into_wire).transpose()?,
         })
     }

@@ -5,19 +5,22 @@
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::entry::Origin;
 use qwerq_core::schedule::{Agenda, Run};
-use qwerq_core::{Body, Dispatch, MessageId, NewMessage, Queue, QueueId, Seq, SessionId, Space, State};
-use qwerq_proto::wire;
+use qwerq_core::{
+    Body, DelayedKey, DelayedMessage, Dispatch, MessageId, NewMessage, Queue, QueueId, Seq, SessionId, Space, State, StuckSets,
+};
+use qwerq_proto::{ErrorCode, wire};
 
 use crate::metrics::{Outcome, QueueStats};
 use crate::shard::clock::Clock;
 use crate::shard::commit::log::MovedMessage;
-use crate::shard::connections::reply::Reply;
+use crate::shard::connections::reply::{Handled, Reply};
 use crate::shard::connections::sessions::Sessions;
 use crate::shard::filters::search::Search;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::jobs::{Job, Rest};
 use crate::shard::records::Remarks;
 use crate::shard::{Command, Fault, Parts, Shard};
+use crate::store::Write;
 
 use super::AdminState;
 use super::diagnosis::explain::ExplainJob;
@@ -77,6 +80,10 @@ impl Admin<'_> {
 
     pub(super) fn agenda(&self) -> &Agenda {
         &self.shard.leader.agenda
+    }
+
+    pub(super) fn stuck_sets(&self) -> &StuckSets {
+        &self.shard.leader.stuck_sets
     }
 
     pub(super) fn clock(&self) -> &Clock {
@@ -186,6 +193,14 @@ impl Admin<'_> {
     pub(super) fn push_run(&mut self, run: Run) -> Result<(), wire::Error> {
         let key = run.key.clone();
         self.shard.publish_run(run).inspect_err(|error| self.shard.note_run(&key, Outcome::Refused, error))
+    }
+
+    /// Adds the entry that lets a delayed message fall due now.
+    pub(super) fn push_due(&mut self, queue: QueueId, key: DelayedKey, message: DelayedMessage) -> Handled<()> {
+        if !self.shard.has_room_for(Write::Move) {
+            return Err(ErrorCode::StorageFull.with("the disk is full; free some space, then try again").into());
+        }
+        Ok(self.shard.move_due(self.shard.clock.now(), queue, &[(key, message)])?)
     }
 
     /// Whether the first use of a queue may create it.

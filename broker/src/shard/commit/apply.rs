@@ -53,7 +53,7 @@ pub(crate) fn apply_entry(
         Applied::Settled(settle) | Applied::FilteredOut(settle) => forget_removed(state, locations, settle.queue, &settle.seqs),
         Applied::Moved { origin, to, first, moved, .. } => {
             match origin {
-                Origin::Due { queue, keys } => {
+                Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => {
                     keys.iter().for_each(|key| locations.remove((*queue, Space::Delayed), key.number..key.number + 1));
                 }
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {

@@ -30,7 +30,7 @@ pub(in crate::shard) struct Logged {
 
 impl Logged {
     pub(super) fn moves_due(&self) -> bool {
-        matches!(self.body, Body::Moved(Moved { origin: Origin::Due { .. }, .. }))
+        matches!(self.body, Body::Moved(Moved { origin: Origin::Due { .. } | Origin::PartsFailed { .. }, .. }))
     }
 }
 
@@ -318,6 +318,7 @@ impl Log {
                     | Body::Moved(Moved { origin: Origin::Due { .. }, .. })
                     | Body::Settle(_)
                     | Body::Leased(_)
+                    | Body::ExpiryPostponed { .. }
                     | Body::FilteredOut(_)
                     | Body::ClientSeen { .. }
                     | Body::WallClock { .. }

@@ -75,10 +75,13 @@ impl Shard {
 
     /// Makes room for another `bytes` in the batch. If it is too full, it is written and applied; its replies wait for the next commit.
     pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Fault> {
-        if !self.log.has_room(bytes) {
-            self.write()?;
-            self.leader.pending.clear();
-        }
+        if self.log.has_room(bytes) { Ok(()) } else { self.apply_pending() }
+    }
+
+    /// Writes and applies all that was admitted. The replies wait for the next commit.
+    pub(super) fn apply_pending(&mut self) -> Result<(), Fault> {
+        self.write()?;
+        self.leader.pending.clear();
         Ok(())
     }
 
@@ -151,10 +154,7 @@ impl Shard {
             let applied = apply_entry(&mut self.state, &mut self.payloads.locations, logged.now, logged.body, locate);
             let first = match &applied {
                 Applied::Published { queue, first, replaced, .. } => {
-                    for item in &logged.unique_keys {
-                        let queue = self.state.queue(*queue).expect("it has just got messages");
-                        self.leader.unique.keys.stored(queue, item.key, item.id, first + u64::from(item.at));
-                    }
+                    self.leader.unique.stored(&self.state, *queue, *first, &logged.unique_keys);
                     if !replaced.is_empty() {
                         self.parts.metrics.replaced.add(replaced.len() as u64);
                     }
@@ -164,7 +164,8 @@ impl Shard {
                     self.parts.metrics.cancelled.add(1);
                     0
                 }
-                Applied::Moved { origin, first, moved, .. } => {
+                Applied::Moved { origin, to, first, moved, .. } => {
+                    self.leader.unique.stored(&self.state, *to, *first, &logged.unique_keys);
                     self.count_moved(origin, moved.len() as u64);
                     self.leader.dumps.moved(origin, *first, moved);
                     0
@@ -173,11 +174,13 @@ impl Shard {
             };
             self.leader.first_seqs.push(first);
             self.leader.dispatch.applied(&self.state, now, &applied);
+            self.leader.stuck_sets.applied(&self.state, &applied);
             self.leader.agenda.applied(&self.state, &applied);
             self.leader.admin.failed_attempts.applied(&self.state, &applied);
             self.leader.filters.groups.applied(&self.state, &applied);
         }
         self.leader.unique.keys.tidy(&self.state);
+        self.leader.set_retries.tidy(now);
         if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);
         }
@@ -185,10 +188,11 @@ impl Shard {
 
     fn count_moved(&mut self, origin: &Origin, count: u64) {
         match origin {
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
+            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
                 self.parts.metrics.dead_lettered.add(count);
                 self.activities.of(*queue).dead_lettered += count;
             }
+            Origin::Redriven { from, to, .. } if from == to => self.checkpoints.published(count),
             Origin::Redriven { .. } => self.parts.metrics.redriven.add(count),
             Origin::Scheduled(run) => {
                 self.parts.metrics.published.add(count);

@@ -10,7 +10,7 @@ use qwerq_core::dispatch::{DeadLetter, Reason};
 use qwerq_core::entry::{Endings, ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::record::Outcome;
 use qwerq_core::stored::header;
-use qwerq_core::{GroupId, Millis, QueueId};
+use qwerq_core::{DelayedMessage, GroupId, Millis, Properties, Queue, QueueId, Set};
 
 use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
 use crate::timestamp;
@@ -142,9 +142,7 @@ impl Shard {
     fn make_dead_letter(&mut self, dead_letter: &DeadLetter, now: Millis) -> Result<Option<MovedMessage>, Fault> {
         let Some(queue) = self.state.queue(dead_letter.queue) else { return Ok(None) };
         let Some(facts) = queue.messages().get(dead_letter.seq) else { return Ok(None) };
-        let Some(mut stored) = self.payloads.with(dead_letter.queue, dead_letter.seq, <[u8]>::to_vec)? else { return Ok(None) };
-        let target = self.state.named_dead_letter_queue(queue);
-        let earlier = named::prepare(&mut stored, queue, target);
+        let Some(stored) = self.payloads.with(dead_letter.queue, dead_letter.seq, <[u8]>::to_vec)? else { return Ok(None) };
         let cause = Cause {
             reason: dead_letter.reason.word(),
             error: &dead_letter.error,
@@ -152,15 +150,49 @@ impl Shard {
             queue: &queue.name,
             seq: Some(dead_letter.seq),
             group: dead_letter.group.and_then(|group| queue.groups().get(&group)).map(|group| group.name.as_str()),
-            attempts: dead_letter.attempts.saturating_add(earlier.attempts),
+            attempts: dead_letter.attempts,
             first_at: self.clock.wall_at(dead_letter.first_at),
             now: self.clock.wall_at(now),
         };
+        Ok(Some(self.with_cause(queue, stored, facts.size, facts.properties, cause, now)))
+    }
+
+    /// The dead letter of a message that required all parts of `set` to succeed.
+    pub(super) fn dead_letter_of_set(
+        &self,
+        queue: &Queue,
+        set: &Set,
+        message: DelayedMessage,
+        stored: Vec<u8>,
+        now: Millis,
+    ) -> MovedMessage {
+        let tally = set.tally();
+        let error =
+            format!("only {} of {} parts succeeded: {} failed, {} missing", tally.acknowledged, tally.count, tally.failed, tally.missing());
+        let wall = self.clock.wall_at(now);
+        let reason = Reason::PartsFailed.word();
+        let cause =
+            Cause { reason, error: &error, stack: "", queue: &queue.name, seq: None, group: None, attempts: 0, first_at: wall, now: wall };
+        self.with_cause(queue, stored, message.size, message.properties, cause, now)
+    }
+
+    /// Turns a message of `queue` into the form in which it arrives in the dead letter queue.
+    fn with_cause(
+        &self,
+        queue: &Queue,
+        mut stored: Vec<u8>,
+        size: u32,
+        properties: Properties,
+        mut cause: Cause<'_>,
+        now: Millis,
+    ) -> MovedMessage {
+        let target = self.state.named_dead_letter_queue(queue);
+        let earlier = named::prepare(&mut stored, queue, target);
+        cause.attempts = cause.attempts.saturating_add(earlier.attempts);
         let added = cause.append(&mut stored);
-        let size =
-            u32::try_from((facts.size as usize + added + earlier.added_bytes).saturating_sub(earlier.lost_bytes)).unwrap_or(u32::MAX);
-        let properties = target.map_or(facts.properties.of_dead_letter(), |target| arriving_in(target, facts.properties, now));
-        Ok(Some(MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
+        let size = u32::try_from((size as usize + added + earlier.added_bytes).saturating_sub(earlier.lost_bytes)).unwrap_or(u32::MAX);
+        let properties = target.map_or(properties.of_dead_letter(), |target| arriving_in(target, properties, now));
+        MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }
     }
 }
 

@@ -17,6 +17,7 @@ use crate::limits::LISTED_MAX;
 use super::Shard;
 use super::connections::reply::Handled;
 use super::lookup::queue_of;
+use super::publish::ties::wire_parts;
 
 /// Payload and header bytes of a page, unless it has one message only.
 const PAGE_BYTES: u64 = 2 << 20;
@@ -123,8 +124,7 @@ impl Shard {
         let Tie { latest, set, part } = holder.ties().get(place)?;
         // A load of a `.dlq` is a redrive. The consumers of a named dead letter queue do not do the work of a part.
         let part = part.filter(|part| !part.is_dead_letter || holder.is_dlq());
-        let parts =
-            set.map(|set| wire::Parts { count: set.tally().count, ended: Bytes::copy_from_slice(set.ended()), group: set.group.into() });
+        let parts = set.as_ref().map(wire_parts);
         let part = part.and_then(|part| {
             let (set, waits_in) = (self.state.set_of(&part)?, self.state.queue(part.queue)?);
             Some(wire::Part {

@@ -79,6 +79,7 @@ impl Shard {
             activity: self.activities.get(queue.id),
             schedules,
             schedules_waiting,
+            stuck_sets: self.leader.stuck_sets.count(queue),
             group_count: queue.groups().len() as u64,
             oldest_wait_ms: self.oldest_wait_ms(queue, now),
             is_paused: queue.usual_rules().pause().holds(now),

@@ -2,7 +2,7 @@
 
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
-use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Space};
+use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Set, Space};
 
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 
@@ -42,9 +42,16 @@ impl Shard {
         (without_attachment + ATTACHMENT_BYTES_MAX).min(MESSAGE_BYTES_MAX as usize)
     }
 
-    fn move_due(&mut self, now: Millis, queue: QueueId, messages: &[(DelayedKey, DelayedMessage)]) -> Result<(), Fault> {
+    /// Moves delayed messages into their queue, or to its dead letters if they required a success that their parts did not have.
+    pub(in crate::shard) fn move_due(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        messages: &[(DelayedKey, DelayedMessage)],
+    ) -> Result<(), Fault> {
         let mut moved = Vec::with_capacity(messages.len());
         let (mut keys, mut bytes) = (Vec::with_capacity(messages.len()), 0);
+        let mut dead_letters = Vec::new();
         for (key, message) in messages {
             if bytes >= MOVED_BYTES {
                 self.leader.more_due = true;
@@ -54,6 +61,13 @@ impl Shard {
             let owner = self.state.queue(queue).expect("it has due messages");
             let (mut message, tally) = owner.fall_due(&mut self.leader.pending, now, *key, *message);
             message.size += tally.map_or(0, |tally| append_tally(&mut stored, tally));
+            self.leader.set_retries.close(&self.state, owner, *key);
+            if let Some(set) = owner.ties().set(*key).filter(Set::is_unmet) {
+                let dead_letter = self.dead_letter_of_set(owner, &set, message, stored, now);
+                bytes += dead_letter.stored.len();
+                dead_letters.push((*key, dead_letter));
+                continue;
+            }
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
             let head = ItemHead { size: message.size, properties: message.properties, due: 0, dedup };
@@ -62,6 +76,10 @@ impl Shard {
         }
         if !keys.is_empty() {
             self.log.push_moved(now, Origin::Due { queue, keys }, moved);
+        }
+        if !dead_letters.is_empty() {
+            let (keys, dead_letters) = dead_letters.into_iter().unzip();
+            self.log.push_moved(now, Origin::PartsFailed { queue, keys }, dead_letters);
         }
         Ok(())
     }

@@ -4,10 +4,12 @@ mod cancel;
 mod delayed;
 pub(super) mod lane;
 mod new_queues;
+mod parts;
 mod refusals;
 pub(super) mod rules;
 pub(super) mod scheduled;
 pub(super) mod ties;
+mod upgrades;
 
 use bytes::Bytes;
 use qwerq_core::dispatch::{GroupKey, Reason};
@@ -69,6 +71,10 @@ impl Shard {
         if is_long {
             self.commit()?;
             is_long = !self.log.has_room(bytes);
+        }
+        let has_ties = command.publish.items.iter().any(ties::are_used);
+        if has_ties {
+            self.review_parts(queue, &mut command);
         }
         let mut items = Vec::with_capacity(command.publish.items.len());
         // An atomic publish is checked and stored at one time. Otherwise a message that it replaces could fall due in between.
@@ -154,6 +160,9 @@ impl Shard {
             return Ok(());
         }
         self.dead_letter_invalid(queue, &command, invalid)?;
+        if has_ties {
+            self.upgrade_originals(queue, &command.publish.items, &mut items)?;
+        }
         self.reply_publish(&mut command, items);
         Ok(())
     }
@@ -293,7 +302,7 @@ impl Shard {
 
     /// The id that the client has given, or a new one.
     fn message_id(&mut self, queue: QueueId, item: &PublishItem, now: Millis) -> MessageId {
-        <[u8; MESSAGE_ID_BYTES]>::try_from(item.id.as_ref()).map_or_else(|_| self.ids.next(now, queue), MessageId)
+        given_id(&item.id).unwrap_or_else(|| self.ids.next(now, queue))
     }
 
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
@@ -349,7 +358,7 @@ fn accept(
         pending.pass_delay_key(queue.id, &item.delay_key, replaced, (due != 0).then_some((due, DelayedMessage { size, properties })));
     }
     if let Some(tied) = tied {
-        tied.note(pending, queue.id, item, id);
+        tied.note(pending, queue.id, item, id, properties);
     }
     let dedup = (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id));
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
@@ -507,6 +516,11 @@ fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
         return Err(ErrorCode::InvalidArgument.with("a message has a delay or a deliver_at, not both"));
     }
     check_id(&item.id)
+}
+
+/// The id in a field of a request, unless the field is empty.
+fn given_id(id: &[u8]) -> Option<MessageId> {
+    id.try_into().ok().map(MessageId)
 }
 
 fn check_id(id: &Bytes) -> Result<(), wire::Error> {

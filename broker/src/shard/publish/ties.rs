@@ -7,13 +7,15 @@ use std::hash::{BuildHasher, RandomState};
 
 use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
 use qwerq_core::options::Mode;
-use qwerq_core::{Admission, Format, Holder, MessageId, Millis, NewTie, Part, PartTally, Pending, Queue, QueueId, Set, State, stored};
+use qwerq_core::{
+    Admission, Format, Holder, MessageId, Millis, NewTie, PartTally, Pending, Properties, Queue, QueueId, Seq, Set, State, stored,
+};
 use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX};
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt, name};
 
 use super::check_id;
-use crate::shard::lookup::group_of;
+use super::parts::duplicate_id;
 use crate::shard::{Shard, format};
 
 /// The headers of a message that has waited for parts. They stay with it through a dead letter and a redrive.
@@ -22,6 +24,16 @@ pub(in crate::shard) const PARTS_HEADERS: [&str; crate::limits::PARTS_HEADERS] =
 
 /// What these headers or the numbers of a tie take in a batch at most.
 const TIE_BYTES: usize = 192;
+
+/// A set as the protocol shows it.
+pub(in crate::shard) fn wire_parts(set: &Set) -> wire::Parts {
+    wire::Parts {
+        count: set.tally().count,
+        group: set.group.to_string(),
+        ended: set.ended().to_vec().into(),
+        require_success: set.requires_success,
+    }
+}
 
 /// The unique keys of a leader, and the secret of their hashes.
 #[derive(Default)]
@@ -35,9 +47,17 @@ impl Unique {
     pub(super) fn key_of(&self, item: &PublishItem) -> Option<UniqueKey> {
         (!item.unique_key.is_empty()).then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
     }
+
+    /// Notes the keys of an applied entry, whose first message has the position `first`.
+    pub(in crate::shard) fn stored(&mut self, state: &State, queue: QueueId, first: Seq, items: &[UniqueItem]) {
+        for item in items {
+            let queue = state.queue(queue).expect("it has just got messages");
+            self.keys.stored(queue, item.key, item.id, first + u64::from(item.at));
+        }
+    }
 }
 
-/// A message of a Publish entry that has a unique key.
+/// A message of an entry that has a unique key.
 #[derive(Debug)]
 pub(in crate::shard) struct UniqueItem {
     pub(in crate::shard) key: UniqueKey,
@@ -60,12 +80,15 @@ pub(super) struct Tied {
 
 impl Tied {
     /// Tells later publishes of it, once it has its delay key.
-    pub(super) fn note(&self, pending: &mut Pending, queue: QueueId, item: &PublishItem, id: MessageId) {
+    pub(super) fn note(&self, pending: &mut Pending, queue: QueueId, item: &PublishItem, id: MessageId, properties: Properties) {
         if self.tie.latest != 0 || self.tie.set.is_some() {
             pending.tie_holder(queue, &item.delay_key, Holder { latest: self.tie.latest, set: self.tie.set.clone() });
         }
         if let Some(key) = self.unique_key {
-            pending.add_unique(queue, key, id);
+            pending.add_unique(queue, key, id, properties);
+        }
+        if let Some(part) = &self.tie.part {
+            pending.add_part(queue, part);
         }
     }
 
@@ -113,7 +136,11 @@ impl Shard {
         plain: Result<Admission, wire::Error>,
     ) -> Result<Admission, wire::Error> {
         check(item)?;
-        if plain.as_ref().is_ok_and(|admission| *admission != Admission::New) {
+        let is_duplicate = duplicate_id(&plain).is_some();
+        if let Some(id) = self.repeated_set(pending, queue, item, now, duplicate_id(&plain))? {
+            return Ok(Admission::Duplicate { id, seq: None });
+        }
+        if is_duplicate && item.part.is_none() {
             return plain;
         }
         if queue.options.mode == Mode::Stream && (!item.unique_key.is_empty() || item.part.is_some()) {
@@ -129,7 +156,7 @@ impl Shard {
                 ));
             }
             return match (pending.unique(queue.id, key), self.leader.unique.keys.waiting(&self.leader.dispatch, queue, now, key)) {
-                (Some(id), _) => Ok(Admission::DuplicateOfPending { id }),
+                (Some((id, _)), _) => Ok(Admission::DuplicateOfPending { id }),
                 (None, Some((id, seq))) => Ok(Admission::Duplicate { id, seq: Some(seq) }),
                 (None, None) => plain,
             };
@@ -140,14 +167,13 @@ impl Shard {
             Format::V0_1_1,
             if item.max_delay_ms.is_some() { "a max_delay" } else { "a set of parts" },
         )?;
-        let opened = item.parts.as_ref().filter(|parts| parts.ended.is_empty());
-        if let Some(id) = opened.and_then(|parts| queue.tied_holder(pending, now, &item.delay_key).repeated_by(parts.count, &parts.group)) {
-            return Ok(Admission::Duplicate { id, seq: None });
+        if item.parts.as_ref().is_some_and(|parts| parts.require_success) {
+            format::check(&self.parts, &self.state, Format::V0_1_2, "a set that requires success")?;
         }
-        if let Some(part) = &item.part {
-            check_part(&self.state, queue, part, self.awaiting(pending, queue, part, now).map(|(_, set)| set))?;
+        match &item.part {
+            Some(part) => self.admit_part(pending, queue, item, part, now, plain),
+            None => plain,
         }
-        plain
     }
 
     /// What an admitted item becomes. `None`: it has none of these options, and no delay key.
@@ -160,11 +186,10 @@ impl Shard {
     fn tie(&self, pending: &Pending, queue: &Queue, item: &PublishItem, now: Millis, id: MessageId) -> Box<Tied> {
         let holder = queue.tied_holder(pending, now, &item.delay_key);
         let (due, latest) = holder.limit(now, self.wanted_due(queue, item, now), item.max_delay_ms);
-        let set = item.parts.as_ref().and_then(|parts| Set::new(id, parts.count, &parts.group, &parts.ended));
-        let part = item.part.as_ref().and_then(|part| {
-            let (queue, _) = self.awaiting(pending, queue, part, now)?;
-            Some(Part { queue, waiting: part.delay_key.as_str().into(), index: part.index, is_dead_letter: false })
-        });
+        let set = item.parts.as_ref().and_then(|parts| self.new_set(id, parts));
+        let part = item.part.as_ref().and_then(|part| self.new_part(pending, queue, item, part, now, id));
+        // Only a delayed message becomes a dead letter by its parts, so one that is past its deadline waits for a moment.
+        let due = if set.as_ref().is_some_and(Set::is_unmet) { due.max(now + 1) } else { due };
         let is_late = item.part.is_some() && part.is_none();
         let (tie, tally) = match due > now {
             true => (NewTie { latest, set, part }, None),
@@ -177,37 +202,6 @@ impl Shard {
     fn wanted_due(&self, queue: &Queue, item: &PublishItem, now: Millis) -> Millis {
         let delayed = || now.saturating_add(item.delay_ms.unwrap_or(queue.options.delay_ms));
         item.deliver_at_ms.map_or_else(delayed, |wall| self.clock.when(wall))
-    }
-
-    /// The set that waits for a part of `queue`, and the queue of its message.
-    fn awaiting(&self, pending: &Pending, queue: &Queue, part: &wire::Part, now: Millis) -> Option<(QueueId, Set)> {
-        let queue = if part.queue.is_empty() { queue } else { self.state.queue_named(&part.queue)? };
-        let set = queue.tied_holder(pending, now, &part.delay_key).set?;
-        (part.id.is_empty() || part.id[..] == set.id.0).then_some((queue.id, set))
-    }
-}
-
-/// Checks a part of `queue` against the set that waits for it.
-fn check_part(state: &State, queue: &Queue, part: &wire::Part, set: Option<Set>) -> Result<(), wire::Error> {
-    let waits_in = excerpt(if part.queue.is_empty() { &queue.name } else { &part.queue });
-    let Some(set) = set else {
-        let key = excerpt(&part.delay_key);
-        let text = format!(
-            "no message of queue `{waits_in}` waits for parts under the delay key `{key}`; publish that message first, or it has come already"
-        );
-        return if part.id.is_empty() { Err(ErrorCode::MessageNotFound.with(text).detail("queue", waits_in)) } else { Ok(()) };
-    };
-    let count = set.tally().count;
-    if part.index >= count {
-        return Err(invalid(format!("the part has the index {}, but its message waits for {count} parts; count them from 0", part.index)));
-    }
-    match (queue.groups().len(), &*set.group) {
-        (0, _) | (1, "") => Ok(()),
-        (groups, "") => Err(invalid(format!(
-            "queue `{}` has {groups} groups; publish the waiting message again with the group that ends its parts",
-            queue.name
-        ))),
-        (_, group) => group_of(state, &queue.name, group).map(drop),
     }
 }
 
@@ -261,6 +255,6 @@ fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Erro
     }
 }
 
-fn invalid(text: impl Into<String>) -> wire::Error {
+pub(super) fn invalid(text: impl Into<String>) -> wire::Error {
     ErrorCode::InvalidArgument.with(text)
 }

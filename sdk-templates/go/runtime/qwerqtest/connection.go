@@ -172,6 +172,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	switch op {
 	case opHello:
 		ack := bytes(bytes(number(nil, 1, 1), 2, []byte("flow-control")), 2, []byte("0.1.1"))
+		ack = text(ack, 2, "0.1.2")
 		for field, value := range []uint64{3: 16 << 20, 4: 1 << 20, 5: 64, 6: 16 << 20, 7: 60_000} {
 			ack = number(ack, protowire.Number(field), value)
 		}

@@ -35,8 +35,12 @@ type stored struct {
 	// The message that waits for this part; nil: none.
 	partOf *stored
 	// For the parts that this message waits for, by their index: whether each was acknowledged, once it has ended.
-	ended map[int]bool
+	ended          map[int]bool
+	requireSuccess bool
 }
+
+// isUnmet reports whether the message requires all of its parts to succeed, and one has failed.
+func (s *stored) isUnmet() bool { return s.requireSuccess && s.message().Parts.Failed > 0 }
 
 // Forward has the consumers of these queues get what is published there, also what waits already. A message has up to 5 attempts without a pause, and
 // a snoozed one stays snoozed. These messages get a status and a result, and end as parts. The first consumer of a queue gets them all.
@@ -105,6 +109,9 @@ func (s *stored) settled(handled Handled) {
 		after.ended[*s.PartIndex] = after.ended[*s.PartIndex] || s.state == finished
 		if len(after.ended) == *after.Parts {
 			after.state = waiting
+			if after.isUnmet() {
+				after.settled(Handled{Settlement: Rejected, Reason: "not all parts succeeded"})
+			}
 		}
 	}
 }
@@ -156,7 +163,7 @@ func (b *Broker) store(queue string, item fields) []byte {
 	}
 	s := &stored{
 		Published: publishedOf(queue, item), id: item.bytes(8), seq: uint64(len(b.stored)), publishedAt: time.Now(), state: waiting, attempt: 1,
-		ended: map[int]bool{},
+		ended: map[int]bool{}, requireSuccess: parse(item.bytes(15)).number(4) != 0,
 	}
 	if first := b.original(&s.Published); first != nil {
 		return flag(first.receipt(), 4, true)
@@ -211,7 +218,9 @@ func publishedOf(queue string, item fields) Published {
 func (c *connection) onStatus(request uint32, m fields) {
 	s := cmp.Or(c.broker.newest(m.text(1), func(s *stored) bool { return string(s.id) == m.text(2) }), &stored{state: removed})
 	waits, reason := m.number(4) != 0, "max-deliveries"
-	if s.last.Settlement == Rejected {
+	if s.isUnmet() {
+		reason = "parts-failed"
+	} else if s.last.Settlement == Rejected {
 		reason = "rejected"
 	}
 	status := number(text(text(nil, 1, s.state), 3, m.text(3)), 4, uint64(s.attempt))

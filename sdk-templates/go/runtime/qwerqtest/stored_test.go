@@ -78,3 +78,18 @@ func TestForwardedMessagesEndForWhoeverWaits(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAMessageThatRequiresSuccessFailsWithItsPart(t *testing.T) {
+	broker, ctx := qwerqtest.NewBroker(t), t.Context()
+	pages, reports := reporting(t, broker)
+	broker.Forward("pages", "reports")
+	for page, want := range map[string]error{"good": nil, "bad": qwerq.ErrMessageFailed} {
+		set, err := pages.PublishParts(ctx, []*text{{Value: page}}, reports.AfterParts(&text{}, page, time.Hour, qwerq.RequireSuccess()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := reports.Wait(ctx, set.After.ID, time.Hour); !errors.Is(err, want) {
+			t.Error(page, err)
+		}
+	}
+}

@@ -38,6 +38,9 @@ CLUSTER = "cluster"
 V0_1_1 = "0.1.1"
 """The feature for all that brokers know from that version on."""
 
+V0_1_2 = "0.1.2"
+"""The same for version 0.1.2. A broker grants it together with `V0_1_1`."""
+
 
 @dataclass(frozen=True)
 class Greeting:
@@ -196,6 +199,7 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         is_cluster=CLUSTER in ack.features,
         has_flow_control=FLOW_CONTROL in ack.features,
         has_0_1_1=V0_1_1 in ack.features,
+        has_0_1_2=V0_1_2 in ack.features,
     )
 
 

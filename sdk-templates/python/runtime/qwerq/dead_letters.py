@@ -34,7 +34,7 @@ class DeadLetterFilter(TypedDict, total=False):
     group: str
     """The consumer group that they belong to."""
     reason: str
-    """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`."""
+    """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`."""
     id: MessageId
     """That of one message."""
     since: datetime
@@ -48,7 +48,7 @@ class DeadLetter(StoredMessage[T], Generic[T]):
 
     @property
     def reason(self) -> str:
-        """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`."""
+        """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`."""
         return self.headers.get("qwerq-reason", "")
 
     @property

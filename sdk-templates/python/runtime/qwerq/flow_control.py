@@ -1,4 +1,4 @@
-"""The features `flow-control` and `0.1.1` of HELLO: what needs them, and the error when a broker lacks one. It would ignore the new fields.
+"""The features of HELLO: what needs them, and the error when a broker lacks one. It would ignore the new fields.
 
 Only the connection that writes a frame knows its broker, so `session` checks for a feature each time that it sends.
 """
@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from .codec import utf8
 from .errors import RefusedError, invalid
+from .parts import Parts
 
 __all__ = [
     "DELAY_KEY_BYTES_MAX",
@@ -22,6 +23,7 @@ __all__ = [
     "checked_priority",
     "checked_text",
     "needs_0_1_1",
+    "needs_0_1_2",
     "needs_flow_control",
     "unsupported",
 ]
@@ -49,6 +51,12 @@ def needs_flow_control(options: Mapping[str, object]) -> bool:
 def needs_0_1_1(options: Mapping[str, object]) -> bool:
     """The same for the options that `0.1.1` brings."""
     return any(options.get(name) not in (None, "") for name in SET_OPTIONS)
+
+
+def needs_0_1_2(options: Mapping[str, object]) -> bool:
+    """The same for `0.1.2`."""
+    parts = options.get("parts")
+    return isinstance(parts, Parts) and parts.require_success
 
 
 def checked_priority(priority: object) -> int:

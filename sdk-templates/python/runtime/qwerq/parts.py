@@ -25,7 +25,9 @@ class Parts:
     count: int
     """How many parts there are, at most 100,000. With 0 the message is due at once."""
     group: str = ""
-    """The group that ends the parts; empty: the only group of their queue."""
+    """The group that ends the parts; empty: the oldest group of their queue."""
+    require_success: bool = False
+    """Deliver the message only if every part is acknowledged, and otherwise make it a dead letter."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +70,7 @@ def encode_parts(parts: Parts) -> bytes:
     """As the wire has it."""
     if not isinstance(parts, Parts):
         raise TypeError(f"the option `parts` takes `Parts(count)`, not {type(parts).__name__}")
-    return encode(wire.Parts(_checked(parts.count, "the count of parts"), parts.group))
+    return encode(wire.Parts(_checked(parts.count, "the count of parts"), parts.group, require_success=bool(parts.require_success)))
 
 
 def encode_part(part: Part) -> bytes:

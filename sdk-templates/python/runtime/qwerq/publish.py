@@ -85,7 +85,7 @@ class Published:
     schema_version: int = 0
     """The version of the contract that it was accepted under; 0 on a queue without one."""
     duplicate: bool = False
-    """The idempotency key, the unique key or the set of parts was known, and nothing was stored."""
+    """The idempotency key, the unique key, the set or the part was known, and nothing was stored."""
     replaced: bool = False
     """The message has replaced a delayed one with the same delay key."""
     late: bool = False

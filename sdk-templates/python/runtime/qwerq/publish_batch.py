@@ -64,6 +64,7 @@ class Receipt:
         "maybe_stored",
         "messages",
         "needs_0_1_1",
+        "needs_0_1_2",
         "needs_flow_control",
         "queue",
         "retry",
@@ -88,7 +89,7 @@ class Receipt:
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
-        self.needs_flow_control = self.needs_0_1_1 = False
+        self.needs_flow_control = self.needs_0_1_1 = self.needs_0_1_2 = False
         self._generation = generation = queue.generation
         generation.count += 1
         self._result: Published | QwerqError | None = None

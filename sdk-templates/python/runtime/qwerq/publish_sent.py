@@ -19,7 +19,7 @@ from .retry_key import RETRY_BUDGET
 if TYPE_CHECKING:
     from .session import Session
 
-__all__ = ["SentPublish", "in_time", "put_back", "resolve", "resolve_all", "without_0_1_1", "without_flow_control"]
+__all__ = ["SentPublish", "in_time", "put_back", "resolve", "resolve_all", "without_0_1_1", "without_0_1_2", "without_flow_control"]
 
 
 class SentPublish:
@@ -136,6 +136,14 @@ def without_0_1_1(work: Work, batch: Batch) -> Batch | None:
         return batch
     error = unsupported("a longest delay, unique keys and parts", batch.lost_at is not None)
     return _keep(work, batch, lambda entry: not entry.needs_0_1_1, error)
+
+
+def without_0_1_2(work: Work, batch: Batch) -> Batch | None:
+    """The same for the feature `0.1.2`."""
+    if not any([entry.needs_0_1_2 for entry in batch.entries]):
+        return batch
+    error = unsupported("a set that requires success", batch.lost_at is not None)
+    return _keep(work, batch, lambda entry: not entry.needs_0_1_2, error)
 
 
 def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool], error: QwerqError | None = None) -> Batch | None:

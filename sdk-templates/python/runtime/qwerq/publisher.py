@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from .codec import utf8
 from .durations import Duration, seconds
 from .errors import BatchError, ClosedError, QwerqError, UnconfirmedError, invalid, too_large
-from .flow_control import FLOW_OPTIONS, SET_OPTIONS, needs_0_1_1, needs_flow_control
+from .flow_control import FLOW_OPTIONS, SET_OPTIONS, needs_0_1_1, needs_0_1_2, needs_flow_control
 from .hooks import Done, Hooks, Publishing
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
@@ -236,6 +236,7 @@ class Publisher:
             receipt.needs_flow_control = needs_flow_control(options)
         if options and not SET_OPTIONS.isdisjoint(options):
             receipt.needs_0_1_1 = needs_0_1_1(options)
+            receipt.needs_0_1_2 = needs_0_1_2(options)
         return receipt
 
     def _forgo(self, receipt: Receipt, error: BaseException) -> None:

@@ -121,6 +121,7 @@ class Queue(Generic[T]):
         *,
         deadline: Duration,
         group: str | None = None,
+        require_success: bool = False,
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
@@ -128,7 +129,9 @@ class Queue(Generic[T]):
 
         The options are those of that message. It needs a `delay_key`, which names the set. An idempotency key also holds for the parts. `timeout`
         limits each of the two steps. BatchError says that some parts were refused; the message then waits for them. After any error or a crash,
-        repeat the whole call: each part counts once.
+        repeat the call with the same parts in the same order. The broker skips the parts that it already has, and refuses different ones.
+
+        With `require_success`, the message becomes a dead letter unless every part is acknowledged. That needs a broker of version 0.1.2 or later.
         """
         delay_key, key = options.get("delay_key"), options.get("idempotency_key")
         if not delay_key:
@@ -141,7 +144,7 @@ class Queue(Generic[T]):
             if isinstance(one, QwerqError):
                 raise one
             outgoing.append(one)
-        options["delay"], options["parts"] = deadline, Parts(len(outgoing), group or "")
+        options["delay"], options["parts"] = deadline, Parts(len(outgoing), group or "", require_success)
         publisher = self._client._publisher
         waiting = await publisher.publish(queue.name, queue._fingerprint, queue._encode(message), options, timeout)
         if waiting.dead_lettered is not None:

@@ -17,11 +17,11 @@ from . import opcode
 from .codec import decode, encode
 from .delivery_decoder import decode_deliver, decode_fetched, lease_ids
 from .errors import DisconnectedError, ProtocolError, QwerqError, from_wire, stale_lease, too_large
-from .flow_control import FLOW_OPTIONS, SET_OPTIONS, unsupported
+from .flow_control import FLOW_OPTIONS, SET_OPTIONS, needs_0_1_2, unsupported
 from .frame import Frame, encode_frame
 from .lease import ACK, Leases, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
-from .publish_sent import SentPublish, in_time, put_back, resolve_all, without_0_1_1, without_flow_control
+from .publish_sent import SentPublish, in_time, put_back, resolve_all, without_0_1_1, without_0_1_2, without_flow_control
 from .report import warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
@@ -86,6 +86,8 @@ class Agreed:
     """The broker knows lanes, priorities, limits and delay keys."""
     has_0_1_1: bool
     """The broker knows snoozes, results, unique keys and parts."""
+    has_0_1_2: bool
+    """The broker knows what version 0.1.2 adds."""
 
 
 @dataclass(frozen=True)
@@ -309,6 +311,8 @@ class Session(asyncio.Protocol):
     def understands(self, options: PublishOptions) -> bool:
         """The broker has the features for all these options."""
         agreed = self.agreed
+        if not agreed.has_0_1_2 and needs_0_1_2(options):
+            return False
         return (agreed.has_flow_control or FLOW_OPTIONS.isdisjoint(options)) and (agreed.has_0_1_1 or SET_OPTIONS.isdisjoint(options))
 
     def lend(self, loan: Loan) -> None:
@@ -411,6 +415,8 @@ class Session(asyncio.Protocol):
                 continue
             queues.append(queue)
             batch = in_time(self.work, batch)
+            if batch is not None and not agreed.has_0_1_2:
+                batch = without_0_1_2(self.work, batch)
             if batch is not None and not agreed.has_0_1_1:
                 batch = without_0_1_1(self.work, batch)
             if batch is not None and not agreed.has_flow_control:

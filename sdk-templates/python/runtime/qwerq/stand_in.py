@@ -74,7 +74,7 @@ class StandIn:
         link = Link()
         link.transport = self._transport
         link.address = "stand-in"
-        link.agreed = Agreed(FRAME_BYTES_DEFAULT, float("inf"), float("inf"), 3600.0, 7200.0, "stand-in", "", False, True, True)
+        link.agreed = Agreed(FRAME_BYTES_DEFAULT, float("inf"), float("inf"), 3600.0, 7200.0, "stand-in", "", False, True, True, True)
         self.client._connection.take_over(link)
         self._outer = current_stand_in.get()
         _make_current(self)

@@ -71,6 +71,10 @@ class Kept:
         count, acknowledged = self.sent.parts.count, sum(self.ends.values())
         return {**self.sent.headers, **PartCounts(count, acknowledged, len(self.ends) - acknowledged, count - len(self.ends)).headers()}
 
+    def is_unmet(self) -> bool:
+        """Whether it requires all of its parts to succeed, and one has failed."""
+        return self.sent.parts is not None and self.sent.parts.require_success and not all(self.ends.values())
+
     def settle(self, outcome: Outcome) -> None:
         """An attempt has ended."""
         self.progress, self.last = None, outcome
@@ -81,6 +85,8 @@ class Kept:
             waiting.ends[part.index] = outcome.acked or waiting.ends.get(part.index, False)
             if waiting.sent.parts is not None and len(waiting.ends) == waiting.sent.parts.count:
                 waiting.state = "waiting"
+                if waiting.is_unmet():
+                    waiting.settle(Outcome("rejected", reason="not all parts succeeded"))
 
 
 _STATES = {"acked": "finished", "retried": "retrying", "snoozed": "snoozed", "rejected": "dead-letter", "released": "waiting"}
@@ -148,7 +154,7 @@ class Messages:
         if kept.state == "finished":
             answer.outcome = "acknowledged"
         elif kept.state == "dead-letter":
-            answer.outcome, answer.reason = "dead-lettered", "rejected"
+            answer.outcome, answer.reason = "dead-lettered", "parts-failed" if kept.is_unmet() else "rejected"
             if question.waits:
                 details = {"outcome": answer.outcome, "reason": answer.reason, "error": answer.error, "group": group, "attempt": str(kept.attempt)}
                 raise RefusedError("message-failed", f"message {id} is a dead letter: {answer.error}", details=details)
@@ -192,7 +198,7 @@ def _sent(queue: str, item: wire.PublishItem) -> Sent:
         item.delay_key,
         None if item.max_delay_ms is None else item.max_delay_ms / 1000,
         item.unique_key,
-        None if parts is None else Parts(parts.count, parts.group),
+        None if parts is None else Parts(parts.count, parts.group, parts.require_success),
         None if part is None else Part(part.delay_key, part.index, part.queue, MessageId(part.id) if part.id else None),
         MessageId(item.id or os.urandom(16)),
     )

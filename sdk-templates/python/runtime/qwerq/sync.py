@@ -227,6 +227,7 @@ class SyncQueue(Generic[T]):
         *,
         deadline: Duration,
         group: str | None = None,
+        require_success: bool = False,
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
@@ -234,7 +235,7 @@ class SyncQueue(Generic[T]):
         messages = list(messages)
         return self._client._background().run(
             lambda client: self._on(client).publish_parts(
-                messages, queue._on(client), message, deadline=deadline, group=group, timeout=timeout, **options
+                messages, queue._on(client), message, deadline=deadline, group=group, require_success=require_success, timeout=timeout, **options
             ),
             timeout,
         )

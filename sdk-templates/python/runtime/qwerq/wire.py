@@ -108,6 +108,7 @@ class Parts:
     count: int = 0
     group: str = ""
     ended: bytes = b""
+    require_success: bool = False
 
 
 @dataclass

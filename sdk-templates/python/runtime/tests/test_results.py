@@ -234,3 +234,26 @@ def test_the_stand_in_has_unique_keys_and_parts(run: Run) -> None:
             await handling.stop()
 
     run(main())
+
+
+def test_the_stand_in_dead_letters_a_message_that_requires_success(run: Run) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as stand_in:
+            queue = stand_in.client.queue("q")
+            waiting, _ = await queue.publish_parts([b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True)
+            stand_in.reject(stand_in.published[-1], "no")
+            status = await queue.status(waiting.id)
+            assert (status.state, status.reason) == ("dead-letter", "parts-failed")
+
+    run(main())
+
+
+def test_a_broker_that_would_ignore_require_success_gets_no_such_set(tmp_path: Path, run: Run) -> None:
+    async def main(address: str) -> None:
+        async with qwerq.connect(address) as client:
+            queue = client.queue("q")
+            with pytest.raises(qwerq.RefusedError, match="too old for a set that requires success"):
+                await queue.publish_parts([b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True)
+
+    with broker(tmp_path, [{"accept": {"ack": {"features": ["flow-control", "0.1.1"]}}}]) as address:
+        run(main(address))

@@ -19,7 +19,7 @@ const QUEUE_SUFFIX: &str = ".dlq";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterInfo {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     pub reason: String,
     /// The consumer's words; for `invalid` the violation.
     pub error: String,

@@ -31,7 +31,7 @@ pub struct DeadLetterFilter {
     pub group: Option<String>,
     /// The message's id.
     pub id: Option<MessageId>,
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
     pub reason: Option<String>,
     /// Dead-lettered then or later.
     pub since: Option<SystemTime>,

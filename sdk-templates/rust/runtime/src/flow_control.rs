@@ -1,4 +1,4 @@
-//! The newer options of a publish. They need the feature `flow-control` or `0.1.1`; `feature.rs` says how that is checked.
+//! The newer options of a publish. They need the feature `flow-control`, `0.1.1` or `0.1.2`; `feature.rs` says how that is checked.
 
 use std::time::Duration;
 
@@ -32,6 +32,11 @@ impl FlowOptions {
     /// The same for the feature `0.1.1`.
     pub(crate) fn need_0_1_1(&self) -> bool {
         self.has_unique_key() || self.max_delay.is_some() || self.parts.is_some() || self.part.is_some()
+    }
+
+    /// The same for the feature `0.1.2`.
+    pub(crate) fn need_0_1_2(&self) -> bool {
+        self.parts.as_ref().is_some_and(|parts| parts.require_success)
     }
 
     fn has_unique_key(&self) -> bool {

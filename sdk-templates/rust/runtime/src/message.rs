@@ -198,11 +198,11 @@ impl PublishOptions {
         self
     }
 
-    /// The message waits until `group` has ended `count` parts; without a group, the only one of the parts' queue. It needs a delay key,
+    /// The message waits until `group` has ended `count` parts; without a group, the oldest one of the parts' queue. It needs a delay key,
     /// and a delay as its deadline. [`Queue::publish_parts`](crate::Queue::publish_parts) publishes a whole set in one call.
     #[must_use]
     pub fn parts(self, count: u32, group: Option<&str>) -> PublishOptions {
-        self.raw_parts(wire::Parts { count, group: group.unwrap_or_default().to_owned(), ended: Bytes::new() })
+        self.raw_parts(wire::Parts { count, group: group.unwrap_or_default().to_owned(), ..wire::Parts::default() })
     }
 
     /// The message is part `index`, from 0, of the message that waits in `queue` under `delay_key`. With that message's `id`, a part that
@@ -398,7 +398,7 @@ pub struct Published {
     pub seq: Option<u64>,
     /// The version of the contract that it was accepted under; 0 on a queue without one.
     pub schema_version: u32,
-    /// The idempotency key, the unique key or the set of parts was known; nothing was stored.
+    /// The idempotency key, the unique key, the set or the part was known; nothing was stored.
     pub duplicate: bool,
     /// The message has replaced a delayed one with the same delay key.
     pub replaced: bool,

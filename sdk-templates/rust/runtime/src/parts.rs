@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use qwerq_proto::ErrorCode;
 use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER};
+use qwerq_proto::{ErrorCode, op, wire};
 
+use crate::client::Client;
 use crate::delivery::Delivery;
 use crate::error::Error;
 use crate::flow_control::check_length;
@@ -68,13 +69,21 @@ pub struct AfterParts {
     message: Message,
     key: String,
     deadline: Duration,
-    group: Option<String>,
+    group: String,
+    require_success: bool,
 }
 
 impl AfterParts {
-    /// The consumer group that ends the parts. It is needed if their queue has several.
+    /// The consumer group that ends the parts. Defaults to the oldest group of their queue.
     pub fn group(mut self, group: impl Into<String>) -> AfterParts {
-        self.group = Some(group.into());
+        self.group = group.into();
+        self
+    }
+
+    /// Delivers the message only if every part is acknowledged. Otherwise it becomes a dead letter with the reason `parts-failed`. A
+    /// broker older than 0.1.2 cannot do that, so the publish fails with `unsupported`.
+    pub fn require_success(mut self) -> AfterParts {
+        self.require_success = true;
         self
     }
 
@@ -123,10 +132,20 @@ impl From<PartsError> for Error {
     }
 }
 
+impl Client {
+    /// Ends the wait of the message that holds `delay_key` in `queue`, as its deadline would. Returns the set as it was at that moment.
+    ///
+    /// # Errors
+    /// `message-not-found` if no such message waits for parts, `unsupported` before version 0.1.2; see [`Error`].
+    pub async fn release_set(&self, queue: &str, delay_key: &str) -> Result<wire::Parts, Error> {
+        self.ask(op::SetRelease, &wire::SetRelease { queue: queue.to_owned(), delay_key: delay_key.to_owned() }).await
+    }
+}
+
 impl Publisher {
     /// A message for this queue that follows a set of parts; see [`Queue::after_parts`].
     pub fn after_parts(&self, message: Message, key: impl Into<String>, deadline: Duration) -> AfterParts {
-        AfterParts { publisher: self.clone(), message, key: key.into(), deadline, group: None }
+        AfterParts { publisher: self.clone(), message, key: key.into(), deadline, group: String::new(), require_success: false }
     }
 
     /// Publishes parts to this queue, and the message that follows them; see [`Queue::publish_parts`].
@@ -134,7 +153,7 @@ impl Publisher {
     /// # Errors
     /// See [`PartsError`].
     pub async fn publish_parts(&self, parts: impl IntoIterator<Item = Message>, after: AfterParts) -> Result<PublishedParts, PartsError> {
-        let AfterParts { publisher, mut message, key, deadline, group } = after;
+        let AfterParts { publisher, mut message, key, deadline, group, require_success } = after;
         let mut parts: Vec<Message> = parts.into_iter().collect();
         let shared_key = message.options.idempotency_key.clone().filter(|key| !key.is_empty());
         for (index, part) in (0_u32..).zip(&mut parts) {
@@ -147,7 +166,8 @@ impl Publisher {
             self.check(part)?;
         }
         let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
-        message.options = message.options.delay(deadline).delay_key(&key).parts(count, group.as_deref());
+        let set = wire::Parts { count, group, require_success, ..wire::Parts::default() };
+        message.options = message.options.delay(deadline).delay_key(&key).raw_parts(set);
         let after = publisher.publish(message).await?;
         if let Some(violation) = &after.dead_lettered {
             let text = format!("the message that follows the parts became a dead letter, so no part was sent: {}", violation.message);
@@ -172,7 +192,8 @@ impl<M: prost::Message + Default> Queue<M> {
     }
 
     /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a message, or a message and its options.
-    /// After a failure repeat the whole call: each part counts once.
+    /// After a failure, repeat the call with the same parts in the same order. The broker skips the parts that it already has, and refuses
+    /// different ones.
     ///
     /// # Errors
     /// See [`PartsError`].

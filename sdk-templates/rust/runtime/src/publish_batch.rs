@@ -71,6 +71,7 @@ pub(crate) struct Entry {
     pub(crate) key: Key,
     pub(crate) needs_flow_control: bool,
     pub(crate) needs_0_1_1: bool,
+    pub(crate) needs_0_1_2: bool,
 }
 
 /// What lets a message be sent twice: an idempotency key, and whose.
@@ -240,6 +241,7 @@ impl Batch {
             key: item.key(),
             needs_flow_control: item.needs_flow_control(),
             needs_0_1_1: item.needs_0_1_1(),
+            needs_0_1_2: item.needs_0_1_2(),
         });
         index
     }

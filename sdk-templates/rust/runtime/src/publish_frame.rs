@@ -83,6 +83,11 @@ impl<'m> Item<'m> {
         self.message.options.flow().is_some_and(FlowOptions::need_0_1_1)
     }
 
+    /// The same for the feature `0.1.2`.
+    pub(crate) fn needs_0_1_2(&self) -> bool {
+        self.message.options.flow().is_some_and(FlowOptions::need_0_1_2)
+    }
+
     fn idempotency_key(&self) -> &[u8] {
         self.retry_key.as_ref().map_or_else(|| text(&self.message.options.idempotency_key), |key| key.text.as_bytes())
     }

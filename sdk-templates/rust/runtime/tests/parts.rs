@@ -113,3 +113,22 @@ async fn a_cluster_reports_the_duplicate_of_a_unique_key() {
     });
     assert!(published.unwrap().duplicate);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stand_in_dead_letters_a_message_that_requires_success() {
+    let (client, _) = StandIn::new().worker(testing::worker(render)).worker(testing::worker(assemble)).connect().await;
+    let reports = client.result_queue::<ReportRequest>();
+    for (number, expected) in [(1, Ok(Some(Report { orders: 1100 }))), (2, Err(Some(ErrorCode::MessageFailed)))] {
+        let after = reports.after_parts(&month("may"), "may", HOUR).require_success();
+        let set = client.queue::<Page>().publish_parts(&[Page { number }], after).await.unwrap();
+        assert_eq!(reports.wait(set.after.id, HOUR, None).await.map_err(|error| error.code()), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_broker_that_would_ignore_require_success_gets_no_such_set() {
+    let (client, _peer) = connected_with(&[FLOW_CONTROL, V0_1_1]).await;
+    let queue = client.publisher("q");
+    let error = queue.publish_parts([message("a")], queue.after_parts(message("after"), "set", HOUR).require_success()).await.unwrap_err();
+    assert_eq!(Error::from(error).code(), Some(ErrorCode::Unsupported));
+}

@@ -290,6 +290,11 @@ export class Client implements AsyncDisposable {
     return watched(() => publishSet(this, { queue, contract: NO_CONTRACT, content: parts }, follower, options));
   }
 
+  /** @internal Tells the queues of another output that this client would not ignore `requireSuccess`. */
+  get knowsRequireSuccess(): boolean {
+    return true;
+  }
+
   /** Where the newest message with that id stands. A message that has ended is known while the queue keeps its record (`keep_finished`). */
   status(queue: string, id: string, options?: StatusOptions): Promise<Status<Uint8Array>>;
   /** @internal */

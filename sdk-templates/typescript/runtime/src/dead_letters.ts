@@ -7,7 +7,7 @@ import { millis } from "./encode.js";
 import { parseId } from "./message_id.js";
 
 /** Why a message is a dead letter. A broker that is newer than this client may send other words. */
-export type DeadLetterReason = "max-deliveries" | "rejected" | "invalid" | "expired" | "damaged" | "unmatched" | (string & {});
+export type DeadLetterReason = "max-deliveries" | "rejected" | "invalid" | "expired" | "damaged" | "unmatched" | "parts-failed" | (string & {});
 
 /** Which of a queue's dead letters. What is absent does not narrow the choice. */
 export interface DeadLetterFilter {

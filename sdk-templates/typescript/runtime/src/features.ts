@@ -8,17 +8,24 @@ import type { PublishOptions } from "./publish.js";
 /** The feature for all that the release 0.1.1 adds to the protocol. */
 export const V0_1_1 = "0.1.1";
 
+/** The same for the release 0.1.2. A broker grants it together with `V0_1_1`. */
+export const V0_1_2 = "0.1.2";
+
 /** A feature, and what needs it in the words of `unsupported`. */
 export type Need = readonly [feature: string, what: string];
 
 const FLOW_OPTIONS: Need = [FLOW_CONTROL, "lanes, priorities and delay keys"];
 const SET_OPTIONS: Need = [V0_1_1, "a longest delay, unique keys and parts"];
+const REQUIRE_SUCCESS: Need = [V0_1_2, "a set that requires success"];
 
 const FLOW_QUEUE_OPTIONS = ["laneBy", "laneMaxMessages", "maxInFlight", "rate", "laneMaxInFlight", "laneRate"];
 const NEWEST_QUEUE_OPTIONS = ["keepFinishedMs", "keepFinishedBytes", "findBy", "burst", "laneBurst"];
 
 /** The newest feature that the options of a message need. */
 export function neededByMessage(options: PublishOptions): Need | undefined {
+  if (options.parts?.requireSuccess) {
+    return REQUIRE_SUCCESS;
+  }
   if (options.uniqueKey || (options.maxDelayMs ?? options.parts ?? options.part ?? undefined) !== undefined) {
     return SET_OPTIONS;
   }

@@ -30,7 +30,8 @@ export interface Adding {
   readonly ended: Ended | undefined;
 }
 
-type Ended = (group: string, isAcked: boolean) => void;
+/** Counts a part. Without a group, the part has ended for all groups. */
+export type Ended = (group: string | undefined, isAcked: boolean) => void;
 
 /** A message that waits for `makeDue` or for its parts. */
 export interface Delayed {
@@ -73,6 +74,8 @@ export interface Job {
   /** While a consumer has it: what that one has reported last. */
   held?: { progress?: Progress } | undefined;
   end?: Handled["end"];
+  /** The reason of its dead letter, if no consumer has caused that. */
+  reason?: string;
   result?: Uint8Array | undefined;
 }
 
@@ -94,6 +97,8 @@ export class MemoryQueue {
   readonly #unique = new Map<string, Added>();
   /** By the position of a part. */
   readonly #parts = new Map<bigint, Ended>();
+  /** The positions of the messages that required success and did not have it. No consumer gets them. */
+  readonly #unmet = new Set<bigint>();
   /** By group: the job of each message, at its position. */
   readonly #jobs = new Map<string, Job[]>();
   /** By group and lane: the number of its last delivery. */
@@ -168,7 +173,7 @@ export class MemoryQueue {
       return "delayed";
     }
     const message = this.#messages.filter(isIt).at(-1);
-    return message === undefined ? "unknown" : (this.#jobs.get(group)?.[Number(message.seq)] ?? "waiting");
+    return message === undefined ? "unknown" : (this.#jobs.get(group)?.[Number(message.seq)] ?? this.#unmetJob(message, group) ?? "waiting");
   }
 
   /** Removes the delayed message with that delay key or that id, and says whether there was one. */
@@ -193,12 +198,29 @@ export class MemoryQueue {
     }
     this.#messages.push(message);
     this.#hasLanesOrPriorities ||= message.lane !== "" || message.priority !== undefined;
-    this.#ready.forEach((jobs, group) => {
-      const job = { message, group, failures: [] };
-      jobs.push(job);
-      this.#jobs.get(group)?.push(job);
-    });
+    if (parts?.requireSuccess && [...ends.values()].filter(Boolean).length < parts.count) {
+      this.#unmet.add(message.seq);
+      ended?.(undefined, false);
+    }
+    this.#ready.forEach((_, group) => this.#offer(message, group));
     return message.seq;
+  }
+
+  /** Creates the job of a message in a group. */
+  #offer(message: Stored, group: string): void {
+    const job: Job = this.#unmetJob(message, group) ?? { message, group, failures: [] };
+    this.#jobs.get(group)?.push(job);
+    if (job.end === undefined) {
+      this.#ready.get(group)?.push(job);
+    } else {
+      this.#end(job, job.end);
+    }
+  }
+
+  /** The job of a message that is a dead letter because of its parts. */
+  #unmetJob(message: Stored, group: string): Job | undefined {
+    const failures = [{ reason: "not all parts succeeded", delayMs: undefined }];
+    return this.#unmet.has(message.seq) ? { message, group, failures, end: "rejected", reason: "parts-failed" } : undefined;
   }
 
   /** The next message for a group, if there is one: of the highest priority, then of the lane that has waited longest, then the first one. */
@@ -271,9 +293,10 @@ export class MemoryQueue {
     if (known !== undefined) {
       return known;
     }
-    const jobs = this.#messages.map((message) => ({ message, group, failures: [] }));
+    const jobs: Job[] = [];
     this.#ready.set(group, jobs);
-    this.#jobs.set(group, [...jobs]);
+    this.#jobs.set(group, []);
+    this.#messages.forEach((message) => this.#offer(message, group));
     return jobs;
   }
 }

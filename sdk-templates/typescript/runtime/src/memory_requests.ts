@@ -2,7 +2,7 @@
 
 import type { Fields } from "./encode.js";
 import { RefusedError, invalid } from "./errors.js";
-import type { Added, Job, MemoryQueue } from "./memory_queue.js";
+import type { Added, Ended, Job, MemoryQueue } from "./memory_queue.js";
 import { formatId } from "./message_id.js";
 import { refusalOfPayload } from "./value_rules.js";
 import type { MessageStatus, MessageStatusResponseSchema, PublishItem } from "./wire_pb.js";
@@ -38,7 +38,7 @@ export function publishItem(queueOf: (name: string) => MemoryQueue, name: string
 }
 
 /** What counts the part for the message that waits for it; `undefined`: that one waits no longer. */
-function bound(queue: MemoryQueue, { delayKey, id, index }: NonNullable<PublishItem["part"]>, own: MemoryQueue): ((group: string, isAcked: boolean) => void) | undefined {
+function bound(queue: MemoryQueue, { delayKey, id, index }: NonNullable<PublishItem["part"]>, own: MemoryQueue): Ended | undefined {
   const waiting = queue.holder(delayKey);
   if (id.length > 0 && waiting?.content.id.join() !== id.join()) {
     return undefined;
@@ -50,11 +50,8 @@ function bound(queue: MemoryQueue, { delayKey, id, index }: NonNullable<PublishI
   if (index >= count) {
     throw invalid(`the index of the part is ${index}, and the set has ${count}`);
   }
-  if (named === "" && own.groups.length > 1) {
-    throw invalid("the queue of the part has several groups; name the one that ends the parts");
-  }
   return (group, isAcked) => {
-    if ((named || group) === group) {
+    if (group === undefined || (named || own.groups[0]) === group) {
       queue.partEnded(waiting, index, isAcked);
     }
   };
@@ -79,7 +76,7 @@ export function statusAnswer(queue: MemoryQueue, { id, group: named, waits }: Me
   if (end === "acked") {
     return { state: "finished", outcome: "acknowledged", group, attempt: failures.length + 1, result };
   }
-  const failed = { outcome: "dead-lettered", reason: end === "rejected" ? end : "max-deliveries", error, group };
+  const failed = { outcome: "dead-lettered", reason: job.reason ?? (end === "rejected" ? end : "max-deliveries"), error, group };
   if (waits) {
     const details = { ...failed, attempt: `${failures.length}` };
     throw new RefusedError("message-failed", `message ${formatId(id)} is a dead letter: ${error}`, { number: FAILED, details });

@@ -9,8 +9,10 @@ import type { OutMessage } from "./publisher.js";
 export interface Parts {
   /** How many parts there are, at most 100,000. With 0 the message is due at once. */
   readonly count: number;
-  /** The group that ends the parts. Absent: the only group of their queue. */
+  /** The group that ends the parts. Absent: the oldest group of their queue. */
   readonly group?: string | undefined;
+  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. Needs a broker of version 0.1.2 or later. */
+  readonly requireSuccess?: boolean | undefined;
 }
 
 /** Which part a message is, and of which set. */
@@ -37,12 +39,14 @@ export interface PartCounts {
 
 /** The options of a set, and of the message that follows it. `idempotencyKey` and `signal` also hold for the parts. */
 export interface PartsOptions extends Omit<PublishOptions, "delayMs" | "deliverAt" | "maxDelayMs" | "uniqueKey" | "parts" | "part"> {
-  /** Names the set. While its message waits, a second call with the same key and count adds to the same set. */
+  /** Names the set. While its message waits, a repeated call skips the parts that the broker has, and different parts are refused. */
   delayKey: string;
   /** After so long the message comes although parts are missing. */
   deadlineMs: number;
-  /** The group that ends the parts. Absent: the only group of their queue. */
+  /** The group that ends the parts. Absent: the oldest group of their queue. */
   group?: string;
+  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. Needs a broker of version 0.1.2 or later. */
+  requireSuccess?: boolean;
 }
 
 /** The receipts of a set. */
@@ -64,7 +68,7 @@ export async function publishSet(
   client: Client,
   parts: Destined<Iterable<OutMessage | QwerqError>>,
   follower: Destined<Uint8Array>,
-  { deadlineMs, group, ...options }: PartsOptions,
+  { deadlineMs, group, requireSuccess, ...options }: PartsOptions,
 ): Promise<PublishedParts> {
   // A part that cannot be written ends the call before a message waits for it.
   const all = Array.from(parts.content, (part) => {
@@ -75,7 +79,8 @@ export async function publishSet(
   });
   const { delayKey, idempotencyKey, signal } = options;
   const { queue } = follower;
-  const waiting = await client.publish(queue, follower.content, { ...options, delayMs: deadlineMs, parts: { count: all.length, group } }, follower.contract);
+  const set: Parts = { count: all.length, group, requireSuccess };
+  const waiting = await client.publish(queue, follower.content, { ...options, delayMs: deadlineMs, parts: set }, follower.contract);
   if (waiting.deadLettered !== undefined) {
     throw waiting.deadLettered;
   }

@@ -60,7 +60,7 @@ export interface Published {
   readonly seq: bigint | undefined;
   /** The version of the contract that it was accepted under; 0 on a queue without one. */
   readonly schemaVersion: number;
-  /** The idempotency key, the unique key or the set of parts was known; nothing was stored. */
+  /** The idempotency key, the unique key, the set or the part was known; nothing was stored. */
   readonly duplicate: boolean;
   /** The message has replaced a delayed one with the same delay key. The client always sets it; a receipt that a test makes need not. */
   readonly replaced?: boolean;
@@ -140,7 +140,7 @@ function encodeOptions(options: PublishOptions): Uint8Array {
     delayKey,
     maxDelayMs: millis("maxDelayMs", maxDelayMs),
     uniqueKey,
-    parts: parts && { count: wholeNumber("the count of parts", parts.count), group: parts.group ?? "" },
+    parts: parts && { count: wholeNumber("the count of parts", parts.count), group: parts.group ?? "", requireSuccess: Boolean(parts.requireSuccess) },
     part: part && { queue: part.queue ?? "", delayKey: part.delayKey, index: wholeNumber("the index of a part", part.index), id: part.id ? parseId(part.id) : NOTHING },
   });
 }

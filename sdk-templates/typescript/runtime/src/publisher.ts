@@ -5,7 +5,7 @@ import { onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
 import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from "./errors.js";
 import { reasonOf } from "./failure.js";
-import { V0_1_1 } from "./features.js";
+import { V0_1_1, V0_1_2 } from "./features.js";
 import { checkFlowOptions } from "./flow_control.js";
 import { type Entry, Batcher } from "./publish_batch.js";
 import { type Item, type Published, type PublishOptions, encodeItem, hasKey, itemSize } from "./publish.js";
@@ -227,7 +227,8 @@ export class Publisher {
   /** To its caller a message that the client sent twice was published once. One that left once is a duplicate by its unique key or its parts. */
   #asAsked(retry: number | undefined, result: Published | QwerqError, entry: Entry | undefined): Published | QwerqError {
     this.#settle(retry);
-    const isOwn = entry?.item.needs?.[0] === V0_1_1 && !entry.maybeStored;
+    const feature = entry?.item.needs?.[0];
+    const isOwn = (feature === V0_1_1 || feature === V0_1_2) && !entry?.maybeStored;
     return retry === undefined || result instanceof Error || !result.duplicate || isOwn ? result : { ...result, duplicate: false };
   }
 

@@ -8,7 +8,7 @@ import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
 import { type Decode, type Delivery, raw } from "./delivery.js";
 import { encodeExactly } from "./encode.js";
 import { DecodeError, QwerqError, invalid } from "./errors.js";
-import { V0_1_1, neededByMessage } from "./features.js";
+import { V0_1_1, V0_1_2, neededByMessage } from "./features.js";
 import type { Cancellation } from "./handlers.js";
 import { watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
@@ -91,7 +91,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   ): Promise<PublishedParts> {
     return watched(() => {
       const own = { queue: this.contract.queue, contract: this.#fingerprint, content: this.#encoded(parts) };
-      return publishSet(this.#clientWith("wait"), own, then.queue.written(then.message), options);
+      return publishSet(this.#clientWith(options.requireSuccess ? "knowsRequireSuccess" : "wait"), own, then.queue.written(then.message), options);
     });
   }
 
@@ -142,14 +142,14 @@ export class Queue<D extends DescMessage, Result = unknown> {
   #known(options: PublishOptions | undefined): PublishOptions | undefined {
     const need = options && neededByMessage(options);
     if (need !== undefined) {
-      this.#clientWith(need[0] === V0_1_1 ? "wait" : "cancel");
+      this.#clientWith(need[0] === V0_1_2 ? "knowsRequireSuccess" : need[0] === V0_1_1 ? "wait" : "cancel");
     }
     return options;
   }
 
   /** `cancel` came with lanes and delay keys, and `wait` with results, unique keys and parts. */
-  #clientWith(method: "cancel" | "wait"): Client {
-    if (typeof this.#client[method] !== "function") {
+  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess"): Client {
+    if (!this.#client[member]) {
       throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
     }
     return this.#client;

@@ -12,7 +12,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 
 import { type Fields, encode } from "./encode.js";
 import type { RefusedError } from "./errors.js";
-import { V0_1_1 } from "./features.js";
+import { V0_1_1, V0_1_2 } from "./features.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import { type FailedAttempt, type Handled, type Job, MemoryQueue } from "./memory_queue.js";
@@ -265,7 +265,7 @@ class Line implements Transport {
   #receive({ opcode, requestId = 0, payload }: Frame): void {
     switch (opcode) {
       case Opcode.Hello: {
-        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
+        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1, V0_1_2], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
         return this.send(Opcode.HelloAck, HelloAckSchema, ack);
       }
       case Opcode.Heartbeat:

@@ -207,3 +207,19 @@ test("a_queue_refuses_what_the_client_of_an_older_output_would_ignore", async ()
   }
   assert.throws(() => new Worker({ client: older }).process(makeQueue(older, StringValueSchema, CONTRACT) as never, () => {}), /has no result/);
 });
+
+test("the_test_broker_dead_letters_a_message_that_requires_success", async (t) => {
+  const broker = new TestBroker();
+  await using client = await connectClient("test", { dial: broker.dial });
+  const options = { delayKey: "k", deadlineMs: 1, requireSuccess: true };
+  const { waiting } = await client.publishParts("parts", [{ payload: BYTE }], { queue: "q", payload: BYTE }, options);
+  await (await client.fetch("parts"))[0]?.rejectConfirmed("no");
+  assert.equal(broker.makeDue("q"), 0);
+  assert.equal((await client.status("q", waiting.id)).reason, "parts-failed");
+  assert.deepEqual(await client.fetch("q"), []);
+});
+
+test("a_broker_that_would_ignore_require_success_gets_no_such_set", async (t) => {
+  const { client } = await scene(t, {}, NEW);
+  await assert.rejects(client.publishParts("q", [], { queue: "q", payload: BYTE }, { delayKey: "k", deadlineMs: 1, requireSuccess: true }), TOO_OLD);
+});

@@ -23,6 +23,8 @@ pub enum Reason {
     Damaged,
     /// It matches the filter of no group.
     Unmatched,
+    /// It required all of its parts to succeed, and some did not.
+    PartsFailed,
 }
 
 impl Reason {
@@ -36,6 +38,7 @@ impl Reason {
             Reason::Expired => "expired",
             Reason::Damaged => "damaged",
             Reason::Unmatched => "unmatched",
+            Reason::PartsFailed => "parts-failed",
         }
     }
 }

@@ -121,7 +121,7 @@ impl Routing {
         let kept_delayed_below = self.queues.get(&to).map_or(0, |history| history.kept_delayed_below);
         let is_kept = |at: usize| match origin {
             Origin::Due { keys, .. } => keys[at].number < kept_delayed_below,
-            Origin::Failed { .. } | Origin::Invalid { .. } | Origin::Redriven { .. } => true,
+            Origin::Failed { .. } | Origin::PartsFailed { .. } | Origin::Invalid { .. } | Origin::Redriven { .. } => true,
             Origin::Scheduled(_) => false,
         };
         let kept: Vec<Seq> = arrived.filter(|(_, at)| is_kept(*at)).map(|(seq, _)| seq).collect();

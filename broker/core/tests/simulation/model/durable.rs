@@ -87,6 +87,7 @@ impl Model {
             Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => unreachable!("`rules/filters.rs` simulates filters"),
             Body::Finished(_) => unreachable!("`records.rs` simulates it"),
             Body::DelayedKeysForgotten { .. } => unreachable!("`tests/cli/purges.rs` has the purge that writes it"),
+            Body::ExpiryPostponed { .. } => unreachable!("no message of this model has a unique key"),
             Body::Leased(_) | Body::TtlExtended { .. } => unreachable!("`receipts/` simulates what front ends do"),
             Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),
             Body::SchemaFile { .. }

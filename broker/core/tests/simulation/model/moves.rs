@@ -26,7 +26,7 @@ impl Model {
             Origin::Due { queue, .. } => *queue,
             Origin::Redriven { to, .. } => *to,
             Origin::Scheduled(run) => run.key.0,
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
+            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
                 let name = format!("{}.dlq", self.queues[queue].name);
                 self.create_queue(self.next_queue(), &name, &QueueOptions::for_dead_letters())
             }
@@ -72,7 +72,7 @@ impl Model {
             }
             Origin::Invalid { queue, count } if self.queues.contains_key(queue) => (0..*count).collect(),
             Origin::Invalid { .. } => Vec::new(),
-            Origin::Scheduled(_) => unreachable!("schedules have a simulation of their own"),
+            Origin::Scheduled(_) | Origin::PartsFailed { .. } => unreachable!("schedules and sets have simulations of their own"),
         }
     }
 

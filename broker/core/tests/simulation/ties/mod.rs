@@ -1,9 +1,11 @@
 //! Seeded simulation of `max_delay`, unique keys and sets of parts: two groups, retries, dead letters, redrives and purges, in batches
 //! that overlap, with checkpoints and crashes. `QWERQ_SIM_SEED` runs one seed.
 //!
-//! This file plays the shard, and `model.rs` has the promises. `reports` has the messages with delay keys, and `work` all others.
+//! This file plays the shard, `parts.rs` publishes and repeats parts, and `model.rs` has the promises.
+//! `reports` has the messages with delay keys, and `work` all others.
 
 mod model;
+mod parts;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,7 +13,7 @@ use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe, UniqueKeys};
 use qwerq_core::entry::{AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
 use qwerq_core::record::Outcome;
 use qwerq_core::{
-    Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, GroupId, Holder, MessageId, Millis, NewTie, Part, Pending, Properties,
+    Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, Format, GroupId, Holder, MessageId, Millis, NewTie, Pending, Properties,
     Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, Set, State, SubscriptionKey,
 };
 
@@ -180,10 +182,26 @@ impl World {
             self.model.remove(old.name);
         }
         let latest = inherited.or(max_delay_ms.map(|ms| now + ms));
-        self.model.waiting.push(Waiting { name, delay_key, due: wanted.min(latest.unwrap_or(wanted)), latest, parts, endings: Vec::new() });
+        // A set without a roster stands for one that version 0.1.1 has stored.
+        let has_roster = opens && !self.dice.one_in(3);
+        let requires_success = opens && self.dice.one_in(2);
+        self.model.waiting.push(Waiting {
+            name,
+            delay_key,
+            due: wanted.min(latest.unwrap_or(wanted)),
+            latest,
+            parts,
+            endings: Vec::new(),
+            roster: has_roster.then(BTreeMap::new),
+            requires_success,
+        });
 
         let (due, latest) = holder.limit(now, wanted, max_delay_ms);
-        let set = parts.and_then(|(count, group)| Set::new(id_of(name), count, group, &[]));
+        let mut set = parts.and_then(|(count, group)| Set::new(id_of(name), count, group, &[]));
+        if let Some(set) = &mut set {
+            set.has_roster = has_roster;
+            set.requires_success = requires_success;
+        }
         let replaced = self.queue(REPORTS).holder_of(&self.pending, now, delay_key);
         let message = DelayedMessage { size: 1, properties: head(name, due).properties };
         self.pending.pass_delay_key(REPORTS, delay_key, replaced, Some((due, message)));
@@ -191,26 +209,11 @@ impl World {
         self.publish(REPORTS, due, delay_key, NewTie { latest, set, part: None });
     }
 
-    fn publish_part(&mut self) {
-        self.names += 1;
-        let delay_key = self.any(&["a", "a", "b"]);
-        let set = self.queue(REPORTS).tied_holder(&self.pending, self.now, delay_key).set;
-        let expected = self.model.holder(delay_key, self.now).and_then(|message| Some((message.name, message.parts?.0)));
-        assert_eq!(set.map(|set| set.id), expected.map(|(name, _)| id_of(name)), "which message waits under `{delay_key}`");
-        let Some((waiting, count @ 1..)) = expected else { return };
-        self.note("a part of a pending message", self.durable.waiting.iter().all(|message| message.name != waiting));
-        let index = self.dice.within_u32(0, count - 1);
-        self.model.parts.insert(self.names, (waiting, index));
-        let part = Part { queue: REPORTS, waiting: delay_key.into(), index, is_dead_letter: false };
-        let due = if self.dice.one_in(5) { self.now + self.dice.within(1, 10) } else { 0 };
-        self.publish(WORK, due, "", NewTie { latest: 0, set: None, part: Some(part) });
-    }
-
     fn publish_unique(&mut self) {
         self.names += 1;
         let key = self.dice.below(2);
         let stored = self.unique_keys.waiting(&self.dispatch, self.queue(WORK), self.now, [key, 0]).map(|(id, _)| id);
-        let first = self.pending.unique(WORK, [key, 0]).or(stored);
+        let first = self.pending.unique(WORK, [key, 0]).map(|(id, _)| id).or(stored);
         let expected = self.untouched.get(&key).copied().map(id_of);
         assert_eq!(first, expected, "a publish is a duplicate exactly while a message with its key waits, and no group has begun it");
         self.note("a duplicate of a stored message", stored.is_some());
@@ -219,7 +222,7 @@ impl World {
             let is_stored = self.unique_keys.last(WORK, [key, 0]).is_some_and(|(_, seq)| self.queue(WORK).messages().has(seq));
             self.note("a begun message lets another one in", is_stored);
             self.untouched.insert(key, self.names);
-            self.pending.add_unique(WORK, [key, 0], id_of(self.names));
+            self.pending.add_unique(WORK, [key, 0], id_of(self.names), Properties::PLAIN);
             self.publish(WORK, 0, "", NewTie { latest: 0, set: None, part: None });
             self.batch.last_mut().expect("just written").unique = Some((key, self.names));
         }
@@ -342,7 +345,13 @@ impl World {
             self.note("a deadline passes", tally.is_some_and(|tally| tally.missing() > 0));
             moved.extend((queue.id == REPORTS).then_some(name));
             self.model.remove(name);
-            self.moved(&Origin::Due { queue: queue.id, keys: vec![key] }, name);
+            let keys = vec![key];
+            let is_unmet = queue.ties().set(key).is_some_and(|set| set.is_unmet());
+            let must_fail = self.durable.waiting.iter().any(|message| message.name == name && message.is_unmet());
+            assert_eq!(is_unmet, must_fail, "a message that requires success runs exactly if all parts were acknowledged");
+            self.note("a last step becomes a dead letter", is_unmet);
+            let origin = if is_unmet { Origin::PartsFailed { queue: queue.id, keys } } else { Origin::Due { queue: queue.id, keys } };
+            self.moved(&origin, name);
         }
         assert_eq!(moved, expected, "a message comes when all its parts have ended or its time has come, and no sooner");
     }
@@ -358,6 +367,9 @@ impl World {
         for Written { kind, payload, after, unique } in batch {
             let applied = self.state.apply(Entry::decode(kind, &payload).expect("it was just written"));
             self.dispatch.applied(&self.state, self.now, &applied);
+            if let Applied::Moved { origin: Origin::PartsFailed { .. }, to, .. } = &applied {
+                assert_eq!(&*self.queue(*to).name, "reports.dlq");
+            }
             if let (Applied::Published { first, .. }, Some((key, name))) = (applied, unique) {
                 self.unique_keys.stored(self.state.queue(WORK).expect("it was created"), [key, 0], id_of(name), first);
             }
@@ -379,6 +391,7 @@ impl World {
     fn check(&self) {
         self.state.check_invariants();
         self.durable.check(self.queue(REPORTS));
+        self.check_missing_parts();
     }
 
     fn checkpoint(&mut self) {
@@ -411,6 +424,7 @@ impl World {
             self.purge_queue(queue);
         }
         self.checkpoint();
+        assert!(!self.rows.iter().any(|(key, value)| Format::of_row(key, value) == Format::V0_1_2), "a roster has outlived its set");
         for _ in ["before a start", "after it"] {
             assert!(self.state.queues().all(|queue| queue.ties().is_empty()), "a tie has outlived its message");
             self.crash();
@@ -420,5 +434,5 @@ impl World {
 
 #[test]
 fn latest_times_unique_keys_and_parts_hold_through_any_crash() {
-    super::run_small("ties", SEEDS, 14, World::run);
+    super::run_small("ties", SEEDS, 19, World::run);
 }

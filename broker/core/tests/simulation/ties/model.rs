@@ -19,6 +19,9 @@ pub(super) struct Waiting {
     pub(super) parts: Option<(u32, &'static str)>,
     /// Each ending of a part by that group: the index, and whether it was an ack.
     pub(super) endings: Vec<(u32, bool)>,
+    /// The content of each index that was published, if the set has a roster.
+    pub(super) roster: Option<BTreeMap<u32, u64>>,
+    pub(super) requires_success: bool,
 }
 
 impl Waiting {
@@ -28,6 +31,14 @@ impl Waiting {
         let acknowledged = (0..count).map(|index| u32::from(has(index, true))).sum();
         let failed = (0..count).map(|index| u32::from(has(index, false) && !has(index, true))).sum();
         Some(PartTally { count, acknowledged, failed })
+    }
+
+    pub(super) fn has_ended(&self, index: u32) -> bool {
+        self.endings.iter().any(|(ended, _)| *ended == index)
+    }
+
+    pub(super) fn is_unmet(&self) -> bool {
+        self.requires_success && self.tally().is_some_and(|tally| tally.failed + tally.missing() > 0)
     }
 
     pub(super) fn is_due(&self, now: Millis) -> bool {

@@ -182,14 +182,14 @@ impl World {
                 return;
             }
             self.untouched.insert(key, new.name);
-            self.pending.add_unique(WORK, [key, 0], id_of(new.name));
+            self.pending.add_unique(WORK, [key, 0], id_of(new.name), Properties::PLAIN);
             new.unique_key = Some(key);
         } else {
             let waits_under = if delay_key == "a" { "b" } else { self.any(&["a", "a", "b"]) };
             if let Some(set) = self.queue(WORK).tied_holder(&self.pending, self.now, waits_under).set.filter(|_| waits_under != delay_key) {
                 let index = self.dice.within_u32(0, set.tally().count - 1);
                 new.part = Some((name_of(set.id), index));
-                tie.part = Some(Part { queue: WORK, waiting: waits_under.into(), index, is_dead_letter: false });
+                tie.part = Some(Part { queue: WORK, waiting: waits_under.into(), index, is_dead_letter: false, identity: None });
             }
             new.due = if self.dice.one_in(6) || !delay_key.is_empty() { self.now + self.dice.within(1, 60) } else { 0 };
         }
@@ -235,7 +235,7 @@ impl World {
     }
 
     fn is_duplicate(&mut self, key: u64) -> bool {
-        let (work, pending) = (self.queue(WORK), self.pending.unique(WORK, [key, 0]));
+        let (work, pending) = (self.queue(WORK), self.pending.unique(WORK, [key, 0]).map(|(id, _)| id));
         let first = pending.or(self.unique_keys.waiting(&self.dispatch, work, self.now, [key, 0]).map(|(id, _)| id));
         let is_alive = |seq| work.messages().get(seq).is_some_and(|facts| !facts.is_expired(self.now));
         let waits = |name: &Name| pending == Some(id_of(*name)) || stored(work).any(|(seq, its)| its == *name && is_alive(seq));

@@ -57,7 +57,9 @@ impl World {
                 Reason::MaxDeliveries => &mut self.covered.dead_letters_after_max_deliveries,
                 Reason::Rejected => &mut self.covered.dead_letters_rejected,
                 Reason::Expired => &mut self.covered.dead_letters_expired,
-                Reason::Invalid | Reason::Damaged | Reason::Unmatched => panic!("dispatch knows neither contracts nor disks"),
+                Reason::Invalid | Reason::Damaged | Reason::Unmatched | Reason::PartsFailed => {
+                    panic!("dispatch knows neither contracts nor disks")
+                }
             } += 1;
             self.covered.dead_letters_of_no_group += u64::from(dead_letter.group.is_none());
             by_group.entry((dead_letter.queue, dead_letter.group)).or_default().push(dead_letter.seq);

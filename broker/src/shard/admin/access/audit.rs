@@ -249,6 +249,7 @@ impl Admin<'_> {
             | Body::DelayedKeysForgotten { .. }
             | Body::Leased(_)
             | Body::TtlExtended { .. }
+            | Body::ExpiryPostponed { .. }
             | Body::WallClock { .. }
             | Body::ClientSeen { .. }
             | Body::ClientsWatched

@@ -142,6 +142,9 @@ impl Admin<'_> {
         let mut explanations = self.explanations(id, &search, &heads, &lanes);
         let is_about_groups = search.seq.is_none() && search.request.id.is_empty() && search.request.ordering_key.is_empty();
         self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
+        if let (Some(waiting), [explanation]) = (search.delayed, &mut explanations[..]) {
+            self.explain_set(self.state().queue(id).expect("just looked up"), waiting, explanation);
+        }
         self.reply(reply::frame(search.requester, Opcode::Explained, &wire::Explained { explanations }));
         Ok(None)
     }

@@ -17,6 +17,7 @@ use super::scan::{Hit, Place, Shelf};
 use crate::shard::admin::Admin;
 use crate::shard::admin::messages::list::SETTLED;
 use crate::shard::dead_letters::{ATTEMPTS, ERROR, FAILED_AT, GROUP, REASON, SOURCE_SEQ, version_in};
+use crate::shard::publish::ties::wire_parts;
 use crate::shard::{Fault, records};
 
 /// The groups for which a message in the queue gets an entry.
@@ -41,7 +42,7 @@ impl Admin<'_> {
         Ok(match hit.place {
             Place::Delayed(key) => {
                 let due_at_ms = Some(self.clock().wall_at(key.due));
-                let set = queue.ties().get(key).and_then(|tie| tie.set);
+                let set = queue.ties().set(key);
                 let (percent, progress_text) = set.map(|set| progress_of(&set)).unwrap_or_default();
                 vec![wire::Tracked { state: state::DELAYED.to_owned(), attempt: 1, due_at_ms, percent, progress_text, ..entry }]
             }
@@ -91,8 +92,7 @@ impl Admin<'_> {
 /// The progress of a message that waits for parts, as a percentage and a text.
 fn progress_of(set: &Set) -> (Option<u32>, String) {
     let tally = set.tally();
-    let parts = wire::Parts { count: tally.count, ended: Bytes::copy_from_slice(set.ended()), group: String::new() };
-    (((tally.count - tally.missing()) * 100).checked_div(tally.count), parts.summary())
+    (((tally.count - tally.missing()) * 100).checked_div(tally.count), wire_parts(set).summary())
 }
 
 /// An entry that has only its message.

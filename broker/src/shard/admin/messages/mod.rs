@@ -5,3 +5,4 @@ pub(super) mod interventions;
 pub(super) mod list;
 pub(super) mod progress;
 mod purge;
+mod release;

@@ -40,6 +40,7 @@ impl Session {
 
     /// What of a batch this broker understands; the rest is told. An atomic batch stays whole.
     fn supported(&self, batch: Batch) -> Option<Batch> {
+        let batch = self.without(batch, Feature::V0_1_2, |entry| entry.needs_0_1_2, "a set that requires success")?;
         let batch = self.without(batch, Feature::V0_1_1, |entry| entry.needs_0_1_1, "unique keys, `max_delay` and parts")?;
         self.without(batch, Feature::FlowControl, |entry| entry.needs_flow_control, "lanes, priorities and delay keys")
     }

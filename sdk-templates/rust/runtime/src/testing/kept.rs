@@ -50,6 +50,11 @@ impl Stored {
         self.outgoing.message.options.flow()?.parts.as_ref()
     }
 
+    /// Whether it requires all of its parts to succeed, and one has failed.
+    fn is_unmet(&self) -> bool {
+        self.waits_for().is_some_and(|parts| parts.require_success) && self.parts.contains(&Some(false))
+    }
+
     fn receipt(&self, place: usize) -> wire::PublishResult {
         wire::PublishResult { id: Bytes::copy_from_slice(self.id.as_bytes()), seq: Some(place as u64), ..wire::PublishResult::default() }
     }
@@ -158,13 +163,16 @@ impl Kept {
         let attempts = if let Stage::Begun(watched) = &stored.stage { watched.lock().attempt } else { 0 };
         let is_acknowledged = fate == Fate::Acked;
         stored.stage = Stage::Ended { attempts, fate, result };
-        let Some((waiting, index)) = stored.part_of else { return };
-        let waiting = &mut self.messages[waiting];
+        let Some((place, index)) = stored.part_of else { return };
+        let waiting = &mut self.messages[place];
         if matches!(waiting.stage, Stage::Delayed) {
             let part = &mut waiting.parts[index as usize];
             *part = Some(is_acknowledged || *part == Some(true));
             if waiting.parts.iter().all(Option::is_some) {
                 waiting.stage = Stage::Waiting;
+                if waiting.is_unmet() {
+                    self.end(place, Fate::Rejected("not all parts succeeded".to_owned()), None);
+                }
             }
         }
     }
@@ -195,7 +203,11 @@ impl Kept {
                 state::FINISHED
             }
             Some(Stage::Ended { attempts, fate: fate @ (Fate::Rejected(error) | Fate::OutOfAttempts(error)), .. }) => {
-                let reason = if matches!(fate, Fate::Rejected(_)) { "rejected" } else { "max-deliveries" };
+                let reason = match fate {
+                    _ if stored.is_some_and(Stored::is_unmet) => "parts-failed",
+                    Fate::Rejected(_) => "rejected",
+                    _ => "max-deliveries",
+                };
                 if question.waits {
                     let failed = ErrorCode::MessageFailed.with(format!("the message became a dead letter: {error}"));
                     let failed = failed.detail("outcome", outcome::DEAD_LETTERED).detail("reason", reason).detail("error", error);

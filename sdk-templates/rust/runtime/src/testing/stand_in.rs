@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use qwerq_proto::{ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1, encode_frame, wire};
+use qwerq_proto::{ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1, V0_1_2, encode_frame, wire};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
@@ -185,7 +185,7 @@ impl Connection {
             Opcode::Hello => {
                 let ack = wire::HelloAck {
                     protocol: PROTOCOL_VERSION,
-                    features: vec![FLOW_CONTROL.to_owned(), V0_1_1.to_owned()],
+                    features: vec![FLOW_CONTROL.to_owned(), V0_1_1.to_owned(), V0_1_2.to_owned()],
                     max_frame_bytes: MAX_FRAME_BYTES,
                     // A test may pause the clock, and then hours pass in a moment.
                     heartbeat_ms: u32::MAX / 4,

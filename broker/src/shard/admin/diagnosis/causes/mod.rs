@@ -2,13 +2,14 @@
 //! which error it had, and who consumed last.
 //!
 //! Each trouble takes bounded work, and nothing changes. `groups.rs` and `lateness.rs` have the troubles of a group, `filters.rs` those
-//! of filters, and `queues.rs` the others. `next_step.rs` adds them to EXPLAIN.
+//! of filters, `sets.rs` those of parts, and `queues.rs` the others. `next_step.rs` adds them to EXPLAIN.
 
 mod filters;
 mod groups;
 mod lateness;
 mod next_step;
 mod queues;
+mod sets;
 
 use std::sync::Arc;
 
@@ -47,6 +48,7 @@ impl Admin<'_> {
             Trouble::Paused(_) => self.paused(&mut report, queue),
             Trouble::NearFull(percent) => self.near_full(&mut report, queue, percent),
             Trouble::NeverConsumed(waiting) => self.never_consumed(&mut report, queue, waiting),
+            Trouble::StuckSets(sets) => self.sets_are_stuck(&mut report, queue, sets),
             Trouble::ScheduleWaits(overdue_ms) => self.schedule_waits(&mut report, queue, overdue_ms),
             Trouble::ClockSetBack(ahead_ms) => self.clock_set_back(&mut report, queue, ahead_ms),
         }

@@ -27,6 +27,8 @@ impl Admin<'_> {
         let (name, found) = (queue.name.clone(), troubles::troubles(&self.figures(queue), None, &surroundings).troubles);
         let of_publishers = found.iter().find(|trouble| is_about_groups && is_of_publishers(**trouble));
         let of_publishers = of_publishers.map(|trouble| self.cause(id, *trouble)).transpose()?.flatten();
+        let of_sets = found.iter().find(|trouble| is_about_groups && matches!(trouble, Trouble::StuckSets(_)));
+        let of_sets = of_sets.map(|trouble| self.cause(id, *trouble)).transpose()?.flatten();
         let mut of_groups = BTreeMap::<String, Vec<Trouble>>::new();
         for trouble in found {
             if let Trouble::Group(group, _) = trouble {
@@ -65,6 +67,10 @@ impl Admin<'_> {
                 if at < CAUSES_MAX {
                     add(explanation, cause, !has_trouble);
                 }
+            }
+            if let Some(cause) = of_sets.as_ref().filter(|_| at < CAUSES_MAX) {
+                let is_idle = explanation.next.is_none() || explanation.cause == "no-group";
+                add(explanation, cause, is_idle && !has_trouble && of_publishers.is_none());
             }
         }
         Ok(())

@@ -1,0 +1,93 @@
+//! Decides whether a part repeats one that its set already has, counting the parts of batches that are not applied yet.
+
+use super::Pending;
+use crate::ids::{MessageId, Millis, QueueId, Seq};
+use crate::queue::Queue;
+use crate::roster::PartIdentity;
+use crate::state::State;
+use crate::state::rosters::PartStatus;
+use crate::tie::{Part, Set};
+
+/// The part that a set already has at an index.
+#[derive(Debug, Clone, Copy)]
+pub struct KnownPart {
+    /// Its id and content.
+    pub identity: PartIdentity,
+    /// Its position, unless it is delayed or not applied yet.
+    pub seq: Option<Seq>,
+    queue: QueueId,
+    status: PartStatus,
+}
+
+/// What to do with a part whose index was published before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PartVerdict {
+    /// Store it in place of the earlier one.
+    Store,
+    /// Answer that it is a duplicate.
+    Skip,
+    /// Refuse it, because its content differs.
+    Conflict,
+}
+
+impl KnownPart {
+    /// Whether it was removed or skipped without ending.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.status == PartStatus::Lost
+    }
+
+    /// Judges another publish of this index to `queue`. `id` is the message id that the publisher has chosen, if any.
+    #[must_use]
+    pub fn verdict(&self, queue: QueueId, id: Option<MessageId>, digest: u64) -> PartVerdict {
+        // A loaded dump has the ids of the originals. It moves a part or redrives it, so skipping it would lose the part.
+        let is_copy = id == Some(self.identity.id);
+        match self.status {
+            PartStatus::Failed | PartStatus::Lost if is_copy => PartVerdict::Store,
+            PartStatus::Queued if is_copy && queue != self.queue => PartVerdict::Store,
+            _ if digest != self.identity.digest => PartVerdict::Conflict,
+            PartStatus::Lost => PartVerdict::Store,
+            PartStatus::Queued | PartStatus::Acknowledged | PartStatus::Failed => PartVerdict::Skip,
+        }
+    }
+}
+
+impl Pending {
+    /// Notes a part that was admitted to `queue`.
+    pub fn add_part(&mut self, queue: QueueId, part: &Part<Box<str>>) {
+        let Some(identity) = part.identity else { return };
+        let sets = &mut self.queues.entry(part.queue).or_default().delay_keys.parts;
+        sets.entry(part.waiting.clone()).or_default().insert(part.index, (queue, identity));
+    }
+}
+
+impl Queue {
+    /// Looks up a part of `set`, which [holds](Queue::tied_holder) `delay_key` in this queue.
+    #[must_use]
+    pub fn known_part(&self, state: &State, pending: &Pending, now: Millis, delay_key: &str, set: &Set, index: u32) -> Option<KnownPart> {
+        for batch in pending.of(self.id).rev() {
+            if let Some(&(queue, identity)) = batch.delay_keys.parts.get(delay_key).and_then(|parts| parts.get(&index)) {
+                return Some(KnownPart { identity, seq: None, queue, status: PartStatus::Queued });
+            }
+            if batch.delay_keys.has(delay_key) {
+                // This batch opens the set, so older parts belong to another one.
+                return None;
+            }
+        }
+        let (member, status) = state.member(self, self.delayed.holder(delay_key, now)?, set, index)?;
+        let seq = (member.place.due == 0).then_some(member.place.number);
+        Some(KnownPart { identity: member.identity, seq, queue: member.queue, status })
+    }
+
+    /// Whether the roster of the set that holds `delay_key` has a part.
+    #[must_use]
+    pub fn has_known_parts(&self, pending: &Pending, now: Millis, delay_key: &str) -> bool {
+        for batch in pending.of(self.id).rev() {
+            let has_parts = batch.delay_keys.parts.contains_key(delay_key);
+            if has_parts || batch.delay_keys.has(delay_key) {
+                return has_parts;
+            }
+        }
+        self.delayed.holder(delay_key, now).is_some_and(|waiting| self.rosters.has(waiting.number))
+    }
+}

@@ -1,0 +1,140 @@
+//! [`Rosters`]: for each open set, the parts that were published so far.
+//!
+//! A roster lets the broker skip a repeated part, refuse one with different content, and notice a part that has disappeared. It is deleted
+//! with its waiting message. `admit/parts.rs` has the rules for a repeat.
+
+use std::ops::RangeInclusive;
+
+use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::delayed::DelayedKey;
+use crate::delayed::packed::Packed;
+use crate::ids::{MessageId, QueueId};
+
+/// The id and the content of a part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartIdentity {
+    /// The id of its message.
+    pub id: MessageId,
+    /// A hash of its content. The shard computes it.
+    pub digest: u64,
+}
+
+impl PartIdentity {
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.id.0);
+        out.extend_from_slice(&self.digest.to_le_bytes());
+    }
+
+    pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<PartIdentity, DecodeError> {
+        Ok(PartIdentity { id: MessageId(from.array()?), digest: u64::from_le_bytes(from.array()?) })
+    }
+}
+
+/// A published part, and where it last waited for a consumer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Member {
+    pub(crate) identity: PartIdentity,
+    pub(crate) queue: QueueId,
+    pub(crate) place: DelayedKey,
+}
+
+impl Member {
+    pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Member, DecodeError> {
+        Ok(Member {
+            identity: PartIdentity::decode(from)?,
+            queue: QueueId(from.u32("queue id")?),
+            place: DelayedKey { due: from.varint()?, number: from.varint()? },
+        })
+    }
+}
+
+/// Names one part of one set within the queue of the waiting message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Slot {
+    /// The [`DelayedKey::number`] of the waiting message.
+    pub(crate) set: u64,
+    pub(crate) index: u32,
+}
+
+impl Slot {
+    /// All slots of a set.
+    pub(crate) fn all_of(set: u64) -> RangeInclusive<Slot> {
+        Slot { set, index: 0 }..=Slot { set, index: u32::MAX }
+    }
+
+    /// [`Packed`] needs only an ordered pair of numbers.
+    fn key(self) -> DelayedKey {
+        DelayedKey { due: self.set, number: self.index.into() }
+    }
+}
+
+/// The rosters of the sets that wait in one queue, in the bytes of their rows.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Rosters {
+    rows: Packed,
+}
+
+impl Rosters {
+    pub(crate) fn row(&self, slot: Slot) -> Option<&[u8]> {
+        self.rows.get(slot.key())
+    }
+
+    pub(crate) fn get(&self, slot: Slot) -> Option<Member> {
+        Some(Member::decode(&mut Decoder::new(self.row(slot)?)).expect("`put` has written it"))
+    }
+
+    pub(crate) fn put(&mut self, slot: Slot, member: Member) {
+        let mut row = Vec::new();
+        member.identity.encode(&mut row);
+        for number in [member.queue.0.into(), member.place.due, member.place.number] {
+            put_varint(&mut row, number);
+        }
+        self.rows.remove(slot.key(), |_| ());
+        self.rows.insert(slot.key(), &row);
+    }
+
+    /// The sets that have a member, from the number `from` on.
+    pub(crate) fn sets(&self, from: u64) -> impl Iterator<Item = u64> {
+        let next = |set| self.rows.since(Slot { set, index: 0 }.key()).next().map(|(key, _)| key.due);
+        std::iter::successors(next(from), move |set| next(set + 1))
+    }
+
+    pub(crate) fn has(&self, set: u64) -> bool {
+        self.sets(set).next() == Some(set)
+    }
+
+    /// Removes the roster of a set, and returns whether it had one.
+    pub(crate) fn remove(&mut self, set: u64) -> bool {
+        let had_roster = self.has(set);
+        if had_roster {
+            let slots = Slot::all_of(set);
+            self.rows.remove_range(slots.start().key(), slots.end().key());
+        }
+        had_roster
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MEMBER: Member =
+        Member { identity: PartIdentity { id: MessageId([7; 16]), digest: 1 }, queue: QueueId(3), place: DelayedKey { due: 8, number: 9 } };
+
+    #[test]
+    fn a_row_is_pinned() {
+        let mut rosters = Rosters::default();
+        let slot = Slot { set: 1, index: 2 };
+        rosters.put(slot, MEMBER);
+        assert_eq!(rosters.row(slot).unwrap(), [&[7; 16][..], &[1, 0, 0, 0, 0, 0, 0, 0], &[3, 8, 9]].concat());
+    }
+
+    #[test]
+    fn removing_a_large_roster_leaves_its_neighbours() {
+        let slots = || (0..300).flat_map(|index| (0..3).map(move |set| Slot { set, index }));
+        let mut rosters = Rosters::default();
+        slots().for_each(|slot| rosters.put(slot, MEMBER));
+        assert!(rosters.remove(1) && !rosters.remove(1));
+        assert!(slots().all(|slot| rosters.get(slot) == (slot.set != 1).then_some(MEMBER)));
+    }
+}

@@ -1,0 +1,77 @@
+//! Keeps the rosters of open sets up to date, and derives the status of each part from them. `roster.rs` has the data.
+//!
+//! No removal updates a roster. A part counts as lost when its message is no longer where the roster expects it, whatever has removed it.
+
+use std::collections::BTreeSet;
+
+use super::State;
+use crate::delayed::DelayedKey;
+use crate::ids::QueueId;
+use crate::queue::Queue;
+use crate::roster::{Member, Slot};
+use crate::tie::{Part, Set};
+
+/// What has become of a published part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PartStatus {
+    /// Its group can still end it.
+    Queued,
+    Acknowledged,
+    Failed,
+    /// It was removed or skipped without ending, for example by a purge.
+    Lost,
+}
+
+impl State {
+    /// Looks up a part of the set that waits at `waiting` in `queue`. Returns `None` if the part was never published.
+    pub(crate) fn member(&self, queue: &Queue, waiting: DelayedKey, set: &Set, index: u32) -> Option<(Member, PartStatus)> {
+        let member = queue.rosters.get(Slot { set: waiting.number, index })?;
+        let part = Part { queue: queue.id, waiting, index, is_dead_letter: false, identity: None };
+        let status = match set.outcome(index) {
+            Some(true) => PartStatus::Acknowledged,
+            Some(false) => PartStatus::Failed,
+            None if self.is_queued(&part, set, member) => PartStatus::Queued,
+            None => PartStatus::Lost,
+        };
+        Some((member, status))
+    }
+
+    fn is_queued(&self, part: &Part, set: &Set, Member { queue, place, .. }: Member) -> bool {
+        let Some(queue) = self.queue(queue) else { return false };
+        // After a repair, another message may have this place.
+        if queue.ties.get(place).and_then(|tie| tie.part) != Some(*part) {
+            return false;
+        }
+        let is_delayed = place.due != 0;
+        let is_settled = queue.ending_group(set).is_some_and(|group| queue.groups[&group].is_settled(place.number));
+        is_delayed || (queue.messages.has(place.number) && !is_settled)
+    }
+
+    pub(super) fn put_member(&mut self, part: &Part, member: Member) {
+        let Some(queue) = self.queues.get_mut(&part.queue) else { return };
+        let slot = Slot { set: part.waiting.number, index: part.index };
+        queue.rosters.put(slot, member);
+        self.dirty.members.insert((part.queue, slot));
+    }
+
+    /// Records that a part has moved to `place` in `queue`, unless another copy of it is still queued.
+    pub(super) fn follow_member(&mut self, part: &Part, set: &Set, queue: QueueId, place: DelayedKey) {
+        let Some(member) = self.queues[&part.queue].rosters.get(Slot { set: part.waiting.number, index: part.index }) else { return };
+        if !part.is_dead_letter && !self.is_queued(part, set, member) {
+            self.put_member(part, Member { queue, place, ..member });
+        }
+    }
+
+    /// After a repair: drops the rosters whose waiting messages are lost.
+    pub(super) fn mend_rosters(&mut self) {
+        for id in self.names.values() {
+            let Some(queue) = self.queues.get_mut(id) else { continue };
+            let waiting: BTreeSet<_> = queue.ties.places(DelayedKey::AFTER_POSITIONS).map(|place| place.number).collect();
+            let lost: Vec<_> = queue.rosters.sets(0).filter(|set| !waiting.contains(set)).collect();
+            for set in lost {
+                queue.rosters.remove(set);
+                self.dirty.removed_rosters.push((*id, set));
+            }
+        }
+    }
+}
