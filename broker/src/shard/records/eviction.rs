@@ -38,6 +38,8 @@ pub(in crate::shard) struct Eviction {
     round_began: Option<Instant>,
     /// The bytes that the current round has yet to evict.
     bytes_left: u64,
+    /// The current round evicts nothing, and only waits for its checkpoint.
+    is_probing: bool,
 }
 
 impl Eviction {
@@ -53,37 +55,46 @@ impl Eviction {
 impl Shard {
     /// Starts, continues or stops eviction. It is called after each measurement of the free space.
     pub(in crate::shard) fn plan_eviction(&mut self) {
-        let room = self.space.room;
-        let coming = self.checkpoints.coming();
-        // A cluster node gives up its old Raft log only when its disk is low, and records must outlast that log.
-        let is_short = self.space.is_low() || (self.in_cluster.is_none() && room.missing_headroom(coming) > 0);
         // A backup pins the space of deleted records.
-        let may_evict = is_short && !self.follows() && !self.leader.backups.is_running();
+        let may_evict = self.is_short_of_space() && !self.leader.backups.is_running();
         let evictable = if may_evict { self.state.record_bytes().saturating_sub(SPARED_BYTES) } else { 0 };
         if evictable == 0 {
             self.leader.eviction = Eviction::default();
             return;
         }
 
+        if self.follows() {
+            // The leader evicts, but only a checkpoint of this node frees its disk.
+            return self.checkpoints.request();
+        }
+
         let Some(began) = self.leader.eviction.round_began else { return self.begin_eviction_round(0) };
-        let followers_are_full = self.space.is_low() && room.takes(Write::Publish, coming);
-        let round = if followers_are_full { FOLLOWER_ROUND } else { LEADER_ROUND };
-        let awaits_cluster = self.in_cluster.is_some() && runtime::since(began) < round;
-        if self.leader.eviction.has_work() || self.checkpoints.is_pending() || awaits_cluster {
+        if self.leader.eviction.has_work() || self.checkpoints.is_pending() {
             return;
         }
 
+        let room = self.space.room;
         let disk_free = room.disk_free + self.store.releasable_bytes(&room);
-        let wanted = match (Capacity { disk_free, ..room }).missing_headroom(0) {
-            0 if followers_are_full => ROUND_BYTES_FOR_FOLLOWERS,
-            0 => 0,
-            missing => missing.max(ROUND_BYTES_MIN),
+        let followers_are_full = self.space.is_low() && room.takes(Write::Publish, self.checkpoints.coming());
+        let (wanted, round) = match (Capacity { disk_free, ..room }).missing_headroom(0) {
+            0 if followers_are_full => (ROUND_BYTES_FOR_FOLLOWERS, FOLLOWER_ROUND),
+            0 => (0, LEADER_ROUND),
+            missing => (missing.max(ROUND_BYTES_MIN), LEADER_ROUND),
         };
-        self.begin_eviction_round(wanted.min(evictable));
+        if self.in_cluster.is_none() || runtime::since(began) >= round {
+            self.begin_eviction_round(wanted.min(evictable));
+        }
+    }
+
+    /// A cluster node gives up its old Raft log only when its disk is low, and records must outlast that log. So a cluster starts only then,
+    /// and continues until it has evicted once or has headroom again.
+    fn is_short_of_space(&self) -> bool {
+        let wants_headroom = self.in_cluster.is_none() || self.leader.eviction.is_probing;
+        self.space.is_low() || (wants_headroom && self.space.room.missing_headroom(self.checkpoints.coming()) > 0)
     }
 
     fn begin_eviction_round(&mut self, bytes: u64) {
-        self.leader.eviction = Eviction { round_began: Some(runtime::now()), bytes_left: bytes };
+        self.leader.eviction = Eviction { round_began: Some(runtime::now()), bytes_left: bytes, is_probing: bytes == 0 };
         if bytes == 0 {
             self.checkpoints.request();
         } else {
