@@ -208,7 +208,7 @@ test("a_queue_refuses_what_the_client_of_an_older_output_would_ignore", async ()
   assert.throws(() => new Worker({ client: older }).process(makeQueue(older, StringValueSchema, CONTRACT) as never, () => {}), /has no result/);
 });
 
-test("the_test_broker_dead_letters_a_message_that_requires_success", async (t) => {
+test("the_test_broker_dead_letters_a_message_that_requires_success", async () => {
   const broker = new TestBroker();
   await using client = await connectClient("test", { dial: broker.dial });
   const options = { delayKey: "k", deadlineMs: 1, requireSuccess: true };
