@@ -319,6 +319,9 @@ pub struct Consume {
     /// The client takes RECALL at any time, sets `waiting` in its renewals, and obeys `report_begun`. An older broker ignores the flag.
     #[prost(bool, tag = "14")]
     pub follows_controls: bool,
+    /// The consumer returns results. A strict queue refuses it unless its result type is registered. An older broker ignores the flag.
+    #[prost(bool, tag = "15")]
+    pub returns_results: bool,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -1639,7 +1642,7 @@ pub struct DelayedCancelled {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetters {
     /// The queue that they come from, without `.dlq`. If it has a `dead_letter_queue`, those in that queue come first, and then those in
-    /// `QUEUE.dlq`, whose positions begin at 10^15. `QUEUE.dlq` selects only the latter.
+    /// `QUEUE.dlq`, whose positions begin at 10^15. `QUEUE.dlq` selects only the latter. A purge without `id` ends before them.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The group that dead-lettered them.

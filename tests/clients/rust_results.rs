@@ -90,6 +90,15 @@ fn the_fixture_is_what_gen_makes_of_its_files() {
 }
 
 #[tokio::test]
+async fn a_worker_does_not_start_on_a_strict_queue_without_its_result_type() {
+    let broker = Broker::start(&[]);
+    done(&broker, &["queue", "create", "reports", "--schema-mode", "strict"]);
+    let app = App::new(connect(&broker).await).state(Arc::new(Semaphore::new(0))).worker(build);
+    let error = awaited("the app ends", app.run_until(std::future::pending())).await.expect_err("the broker refuses it");
+    assert!(format!("{error:?}").contains("has no result type"), "{error:?}");
+}
+
+#[tokio::test]
 async fn another_client_sees_the_progress_and_gets_the_result_or_the_error() {
     awaited("the next answer comes", async {
         let broker = broker();

@@ -113,6 +113,30 @@ fn a_result_without_a_type_is_kept_unless_the_queue_is_strict() {
 }
 
 #[test]
+fn a_strict_queue_refuses_a_worker_until_its_result_type_is_registered() {
+    for (mode, expected) in [("strict", ["contract-required", "contract-unknown"]), ("permissive", ["accepted"; 2])] {
+        let (broker, mut raw) = start(wire::QueueOptions { schema_mode: Some(mode.to_owned()), ..keeping() });
+        let newest = CONTRACT.replace("string invoice = 1;", "string invoice = 1; int32 cents = 2;");
+        let contract = try_register(&mut raw, &registration("staging", &newest)).expect("a version").fingerprint;
+        let subscribe = |returns_results: bool| {
+            let consume = wire::Consume { queue: "q".to_owned(), contract: contract.clone(), returns_results, ..wire::Consume::default() };
+            let answer = ask::<wire::ConsumeAck>(&mut Raw::hello(broker.address), Opcode::Consume, &consume);
+            answer.map_or_else(|error| error.name, |_| "accepted".to_owned())
+        };
+
+        try_register(&mut raw, &wire::SchemaRegister { result_type: String::new(), ..registration("q", CONTRACT) }).expect("a version");
+        let without_result_type = subscribe(true);
+        register(&mut raw, "q");
+        let with_older_result_type = subscribe(true);
+        assert_eq!([without_result_type, with_older_result_type], expected);
+        assert_eq!(subscribe(false), "accepted");
+
+        try_register(&mut raw, &registration("q", &newest)).expect("a version");
+        assert_eq!(subscribe(true), "accepted");
+    }
+}
+
+#[test]
 fn a_result_needs_one_lease_that_is_in_force() {
     let (_broker, mut raw) = start(keeping());
     let ids = [1, 2].map(|number| publish(&mut raw, "q", order(number)));

@@ -4,7 +4,6 @@
 package qwerq
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -62,7 +61,7 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 		client: c, queue: queue, options: options, serve: serve, arrived: make(chan struct{}, 1), opened: make(chan error, 1),
 		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects, work: c.work.share(),
 	}
-	if err := cmp.Or(options.check(), checkTexts(s.toWire())); err != nil {
+	if err := checkTexts(s.toWire()); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
@@ -332,6 +331,7 @@ func (s *Subscription) toWire() *wireConsume {
 		consume.Role = roleTail
 	default:
 		consume.FollowsControls = true
+		consume.ReturnsResults = o.returnsResults
 	}
 	// A reader that keeps its own position goes on there after a reconnect.
 	if s.position != nil && (o.tail || o.group == "") {

@@ -121,6 +121,7 @@ type wireConsume struct {
 	Adaptive            bool         `wire:"12,adaptive"`
 	Filter              string       `wire:"13,filter"`
 	FollowsControls     bool         `wire:"14,follows_controls"`
+	ReturnsResults      bool         `wire:"15,returns_results"`
 }
 
 type wireReads struct {

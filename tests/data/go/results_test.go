@@ -68,6 +68,17 @@ func request(t *testing.T, c *queues.Queues, article string, options ...qwerq.Pu
 	return published.ID
 }
 
+func TestAWorkerDoesNotStartOnAStrictQueueWithoutItsResultType(t *testing.T) {
+	c := dial(t).Client()
+	if _, err := c.CreateQueue(ctx, "strict", qwerq.QueueOptions{SchemaMode: "strict"}); err != nil {
+		t.Fatal(err)
+	}
+	err := c.Process(ctx, "strict", func(_ context.Context, d *qwerq.Delivery) ([]byte, error) { return d.Payload, nil })
+	if !errors.Is(err, qwerq.ErrContractRequired) {
+		t.Fatal(err)
+	}
+}
+
 func TestAnotherClientSeesTheProgressAndGetsTheResultOrTheError(t *testing.T) {
 	goOn := make(chan struct{})
 	work(t, goOn)

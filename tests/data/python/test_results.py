@@ -25,6 +25,13 @@ def until(what: str, happened: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
+def test_a_worker_does_not_start_on_a_strict_queue_without_its_result_type() -> None:
+    with sync.connect(ADDRESS) as q:
+        q.client.admin.create_queue("strict", schema_mode="strict")
+        with pytest.raises(qwerq.RefusedError, match="has no result type"):
+            q.client.queue("strict").process(lambda message: message.body)
+
+
 def test_a_blocking_client_sees_the_progress_of_a_worker_and_then_the_typed_result() -> None:
     worker, may_end = qwerq.Worker(ADDRESS), threading.Event()
 

@@ -46,6 +46,12 @@ test("another_client_sees_the_progress_and_then_the_typed_result", async (t) => 
   assert.deepEqual([state, outcome, attempt, result?.orders], ["finished", "acknowledged", 1, 7]);
 });
 
+test("a_worker_does_not_start_on_a_strict_queue_without_its_result_type", async (t) => {
+  const q = await connected(t);
+  await q.client.admin.createQueue("strict", { schemaMode: "strict" });
+  await assert.rejects(new Worker(q).process("strict", ({ body }) => body).run(), /has no result type/);
+});
+
 test("a_wait_tells_an_empty_result_from_none_and_fails_with_the_error_of_the_dead_letter", async (t) => {
   const q = await connected(t);
   const stop = new AbortController();

@@ -86,6 +86,9 @@ impl Shard {
                 Err(error) => Ok(Err(error)),
             };
         }
+        if let Err(error) = self.check_result_type(consume) {
+            return Ok(Err(error));
+        }
         let group = match self.consumer_group(requester.session, queue, &consume.group) {
             Ok(found) => found,
             Err(error) => return Ok(Err(error)),

@@ -66,7 +66,7 @@ impl Shard {
         let is_valid = match command {
             Command::Consume(requester, consume) => {
                 let key = qwerq_core::SubscriptionKey { session: requester.session, number: consume.subscription.into() };
-                check_consume(consume).is_ok() && !self.has_subscription(key)
+                check_consume(consume).is_ok() && self.check_result_type(consume).is_ok() && !self.has_subscription(key)
             }
             Command::Fetch(requester, fetch) | Command::Receive(requester, fetch, _) => self.check_fetch(*requester, fetch).is_ok(),
             _ => check_name("group", group).is_ok(),

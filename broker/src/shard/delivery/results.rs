@@ -3,9 +3,11 @@
 //!
 //! Only the shard knows the queue of a lease, so it validates the result. `records/` writes the record.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use qwerq_contracts::Unknown;
-use qwerq_contracts::registry::Side;
+use qwerq_contracts::registry::{ContractVersion, QueueContract, Side};
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::{LeaseId, Millis, Queue, Seq};
 use qwerq_proto::{ErrorCode, Excerpt, Opcode, RESULT_BYTES_MAX, wire};
@@ -25,7 +27,41 @@ pub(super) fn settled_one(outcome: Result<(), wire::Error>) -> wire::Settled {
     }
 }
 
+/// The version that validates the results of a consumer: the one that it declares, or else the active one.
+fn result_version<'a>(contract: &'a QueueContract, declared: &[u8]) -> Option<&'a Arc<ContractVersion>> {
+    let mut versions = contract.by_fingerprint(declared).into_iter().chain(contract.active());
+    versions.find(|version| version.contract.result_type().is_some())
+}
+
+fn no_result_type(queue: &str) -> wire::Error {
+    let text = format!("queue `{queue}` is strict and has no result type; register one: {}", register_command(queue));
+    ErrorCode::ContractRequired.with(text).detail("queue", queue)
+}
+
+fn register_command(queue: &str) -> String {
+    format!("qwer-q contract register -q {queue} -p FILE -m TYPE --result TYPE")
+}
+
 impl Shard {
+    /// Refuses a consumer whose result type a strict queue does not know. Its messages would become dead letters after the work is done.
+    pub(super) fn check_result_type(&self, consume: &wire::Consume) -> Result<(), wire::Error> {
+        let name = &*consume.queue;
+        if !consume.returns_results || qwerq_proto::name::is_dlq(name) || self.parts.policies.unknown(name) != Unknown::Refuse {
+            return Ok(());
+        }
+
+        let contract = self.parts.registry.get(name).filter(|contract| result_version(contract, &consume.contract).is_some());
+        let Some(contract) = contract else { return Err(no_result_type(name)) };
+        if contract.is_unknown(&consume.contract) {
+            let text = format!(
+                "queue `{name}` is strict and does not know the contract of this worker's results; register it first: {}",
+                register_command(name)
+            );
+            return Err(ErrorCode::ContractUnknown.with(text).detail("queue", name));
+        }
+        Ok(())
+    }
+
     pub(super) fn ack_with_result(&mut self, now: Millis, requester: Requester, settle: &wire::Settle, result: &Bytes) {
         let [lease_id] = &settle.lease_ids[..] else {
             let text = format!("a result belongs to one lease, and this ACK has {}; send one ACK for each result", settle.lease_ids.len());
@@ -113,15 +149,9 @@ impl Shard {
             return Err(ErrorCode::MessageTooLarge.with(text).detail("bytes", result.len()).detail("limit", RESULT_BYTES_MAX));
         }
         let (contract, unknown) = (self.parts.registry.get(name), self.parts.policies.unknown(name));
-        let chosen = contract.as_deref().and_then(|contract| {
-            let mut versions = contract.by_fingerprint(declared).into_iter().chain(contract.active());
-            Some((contract, versions.find(|version| version.contract.result_type().is_some())?))
-        });
+        let chosen = contract.as_deref().and_then(|contract| Some((contract, result_version(contract, declared)?)));
         let Some((contract, version)) = chosen else {
-            let text = format!(
-                "queue `{name}` is strict and has no result type; register one: qwer-q contract register -q {name} -p FILE -m TYPE --result TYPE"
-            );
-            return if unknown == Unknown::Refuse { Err(ErrorCode::ContractRequired.with(text).detail("queue", name)) } else { Ok(0) };
+            return if unknown == Unknown::Refuse { Err(no_result_type(name)) } else { Ok(0) };
         };
         // `now` is rounded up, as for a publish.
         if let Some(warning) = contract.check(version, Side::Reply, result, unknown, self.clock.wall() + 1)? {

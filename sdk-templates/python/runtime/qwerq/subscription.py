@@ -375,6 +375,7 @@ class Subscription(Generic[T]):
             contract=self._contract,
             reads=None if reads is None else Reads(list(reads)),
             follows_controls=not options.get("tail"),
+            returns_results=self.needs_0_1_1 == "results",
         )
 
     def opened(self, ack: ConsumeAck) -> None:

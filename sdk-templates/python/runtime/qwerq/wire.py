@@ -195,6 +195,7 @@ class Consume:
     adaptive: bool = False
     filter: str = ""
     follows_controls: bool = False
+    returns_results: bool = False
 
 
 @dataclass

@@ -285,6 +285,7 @@ impl Open {
         let consume = match &self.buffer {
             AnyBuffer::Deliveries(buffer) => wire::Consume {
                 filter: buffer.filter.clone(),
+                returns_results: buffer.returns_results,
                 ..self.options.to_wire(buffer.number, &buffer.queue, false, buffer.position())
             },
             AnyBuffer::Calls(buffer) => self.options.to_wire(buffer.number, &buffer.queue, true, None),

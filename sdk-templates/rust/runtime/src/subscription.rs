@@ -137,6 +137,7 @@ impl ConsumeOptions {
             adaptive: false,
             filter: String::new(),
             follows_controls: !serve && !self.tail,
+            returns_results: false,
         }
     }
 }

@@ -395,6 +395,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       concurrency: this.#concurrency,
       adaptive: this.#isAdaptive,
       followsControls: tail !== true,
+      // Only a handler that returns results needs a feature.
+      returnsResults: this.#options.needs !== undefined,
       visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),
       role: tail === true ? TAIL : undefined,
       contract: this.#contract,
