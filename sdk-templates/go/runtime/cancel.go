@@ -13,6 +13,7 @@ import (
 // After ErrDisconnected or the end of ctx the message may be removed or not. Cancel it again to make sure; false can then mean that the first
 // request has removed it.
 func (c *Client) Cancel(ctx context.Context, queue, delayKey string) (removed bool, err error) {
+	delayKey = keyText(delayKey)
 	if delayKey == "" {
 		return false, Fail(ErrInvalidArgument, "the delay key is empty; give the key that the message was published with")
 	}

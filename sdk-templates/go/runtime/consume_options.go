@@ -3,7 +3,6 @@
 package qwerq
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 )
@@ -62,10 +61,6 @@ func newConsumeOptions(options []ConsumeOption) *consumeOptions {
 		o.prefetch = o.concurrency
 	}
 	return o
-}
-
-func (o *consumeOptions) check() error {
-	return cmp.Or(checkDuration("visibility timeout", &o.visibility), checkDuration("timeout", &o.timeout))
 }
 
 const (

@@ -11,9 +11,6 @@ import (
 // When ctx ends first, the client gives back what arrives all the same.
 func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...ConsumeOption) ([]*Delivery, error) {
 	o := newConsumeOptions(options)
-	if err := o.check(); err != nil {
-		return nil, err
-	}
 	fetch := &wireFetch{
 		Queue: queue, Group: o.group, Max: uint32(max(limit, 1)), WaitMS: milliseconds(o.wait), VisibilityTimeoutMS: milliseconds(o.visibility),
 		Detached: o.detached, StartAt: o.start.toWire(), Contract: o.contract, Reads: o.reads,

@@ -18,13 +18,15 @@ const (
 )
 
 // Lane sets the lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with lane_by takes the lane from the payload instead.
-func Lane(name string) PublishOption { return func(o *publishOptions) { o.lane = name } }
+// A name that is not UTF-8 is hex-encoded.
+func Lane(name string) PublishOption { return func(o *publishOptions) { o.lane = keyText(name) } }
 
 // Priority is from 0 to 9, and a higher one goes first. Without this option it is 4. A publish with another number fails.
 func Priority(priority int) PublishOption { return func(o *publishOptions) { o.priority = &priority } }
 
 // DelayKey names a delayed message. It replaces the delayed message with the same key, and Cancel removes it. At most 256 bytes.
-func DelayKey(key string) PublishOption { return func(o *publishOptions) { o.delayKey = key } }
+// A key that is not UTF-8 is hex-encoded.
+func DelayKey(key string) PublishOption { return func(o *publishOptions) { o.delayKey = keyText(key) } }
 
 // MaxDelay, with a DelayKey: the message is due after so long at the latest. Messages that replace it inherit that time.
 func MaxDelay(delay time.Duration) PublishOption {

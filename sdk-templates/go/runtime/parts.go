@@ -37,7 +37,10 @@ type Part struct {
 }
 
 // PartOf: the message is that part.
-func PartOf(part Part) PublishOption { return func(o *publishOptions) { o.part = &part } }
+func PartOf(part Part) PublishOption {
+	part.DelayKey = keyText(part.DelayKey)
+	return func(o *publishOptions) { o.part = &part }
+}
 
 func (o *publishOptions) checkParts() error {
 	switch {

@@ -46,8 +46,7 @@ func (o *publishOptions) check() error {
 		return Fail(ErrInvalidArgument, fmt.Sprintf("the priority is %d; %s", *o.priority, advice))
 	}
 	return cmp.Or(
-		o.headers.check(), checkText("ordering key", o.orderingKey), checkLength("lane", o.lane, laneBytesMax),
-		checkLength("delay key", o.delayKey, delayKeyBytesMax), checkDuration("delay", o.delay), checkDuration("time to live", o.ttl),
+		o.headers.check(), checkLength("lane", o.lane, laneBytesMax), checkLength("delay key", o.delayKey, delayKeyBytesMax),
 		checkDuration("longest delay", o.maxDelay), checkLength("unique key", o.uniqueKey, keyBytesMax), o.checkParts(),
 	)
 }
@@ -88,8 +87,10 @@ func AddHeader(name, value string) PublishOption {
 	}
 }
 
-// OrderingKey: messages of one key are delivered one at a time and in order, within a group.
-func OrderingKey(key string) PublishOption { return func(o *publishOptions) { o.orderingKey = key } }
+// OrderingKey: messages of one key are delivered one at a time and in order, within a group. A key that is not UTF-8 is hex-encoded.
+func OrderingKey(key string) PublishOption {
+	return func(o *publishOptions) { o.orderingKey = keyText(key) }
+}
 
 // IdempotencyKey: a second publish with the same key within the queue's dedup window stores nothing. It also makes the publish safe
 // to repeat, so that the client does so by itself after a lost connection. For a batch the first message gets the key, the others key#1,
@@ -138,7 +139,7 @@ func checkBatchKey(batch []PublishOption, count int) error {
 // keyBytesMax is how long an idempotency key or a unique key may be.
 const keyBytesMax = 1024
 
-// Delay: deliver no sooner than so long from now. A publish with a negative delay fails; DeliverAt takes a time that may have passed.
+// Delay: deliver no sooner than so long from now. With a negative delay, such as time.Until of a past time, the message is due at once.
 func Delay(delay time.Duration) PublishOption {
 	return func(o *publishOptions) { o.delay = &delay }
 }
@@ -146,8 +147,13 @@ func Delay(delay time.Duration) PublishOption {
 // DeliverAt: deliver no sooner than then.
 func DeliverAt(at time.Time) PublishOption { return func(o *publishOptions) { o.deliverAt = at } }
 
-// TTL: expire so long after falling due; 0: never. A publish with a negative one fails.
-func TTL(ttl time.Duration) PublishOption { return func(o *publishOptions) { o.ttl = &ttl } }
+// TTL: expire so long after falling due; 0: never. With a negative TTL, such as time.Until of a past time, the message expires at once.
+func TTL(ttl time.Duration) PublishOption {
+	if ttl < 0 {
+		ttl = time.Millisecond // The shortest TTL, because the broker treats 0 as no limit.
+	}
+	return func(o *publishOptions) { o.ttl = &ttl }
+}
 
 // ID sets the publisher's own id; without one the broker makes a ULID.
 func ID(id MessageID) PublishOption { return func(o *publishOptions) { o.id = &id } }
@@ -280,7 +286,7 @@ func appendItem(buf, payload []byte, o *publishOptions) []byte {
 	return appendParts(appendString(buf, itemUniqueKey, o.uniqueKey), o)
 }
 
-// keyText is an idempotency key as text. No consumer reads it, so a key of other bytes is written in hexadecimal digits.
+// keyText returns key unchanged if it is UTF-8, and hex-encoded otherwise, so that distinct binary keys stay distinct.
 func keyText(key string) string {
 	if utf8.ValidString(key) {
 		return key

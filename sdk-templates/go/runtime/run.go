@@ -22,7 +22,9 @@ var (
 
 // Timeout limits one call of a handler of messages or batches. At the limit its context ends, the attempt fails, and the next message is taken.
 // The context also ends when the handler returns. Default, and with 0: no limit. Of no effect elsewhere.
-func Timeout(limit time.Duration) ConsumeOption { return func(o *consumeOptions) { o.timeout = limit } }
+func Timeout(limit time.Duration) ConsumeOption {
+	return func(o *consumeOptions) { o.timeout = max(limit, 0) }
+}
 
 type run struct {
 	subscription *Subscription

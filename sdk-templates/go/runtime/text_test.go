@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestWhatWouldNotArriveAsItIsIsRefused(t *testing.T) {
@@ -20,19 +19,15 @@ func TestWhatWouldNotArriveAsItIsIsRefused(t *testing.T) {
 		}
 	}
 	for what, option := range map[string]PublishOption{
-		`value of the header "signature"`: AddHeader("signature", bytes), "name of a header": AddHeader(bytes, ""), "ordering key": OrderingKey(bytes),
-		"lane": Lane(bytes), "delay key": DelayKey(bytes), "delay": Delay(-1), "time to live": TTL(-time.Second),
+		`value of the header "signature"`: AddHeader("signature", bytes), "name of a header": AddHeader(bytes, ""),
 	} {
 		refused(what)(c.Publish(ctx, "orders", nil, option))
 		refused(what)(c.PublishAtomic(ctx, "orders", []Outgoing{{}, {Options: []PublishOption{option}}}))
 	}
 	refused("queue")(c.Submit(ctx, bytes, nil))
-	refused("delay key")(c.Cancel(ctx, "orders", bytes))
 	refused(`value of the header "signature"`)(c.Call(ctx, "prices", nil, AddHeader("signature", bytes)))
 	refused("group")(c.Subscribe(ctx, "orders", Group(bytes)))
 	refused("group")(c.Fetch(ctx, "orders", 1, Group(bytes)))
-	refused("visibility timeout")(c.Fetch(ctx, "orders", 1, VisibilityTimeout(-1)))
-	refused("timeout")(nil, c.Handle(ctx, "orders", nil, Timeout(-1)))
 
 	// Nothing of that has left.
 	publishing := in(func() error { _, err := c.Publish(ctx, "orders", nil, IdempotencyKey(bytes)); return err })
