@@ -55,3 +55,19 @@ fn django_under_gunicorn_with_gevent() {
 fn fastapi_under_uvicorn() {
     each_answered_order_is_stored_once("uvicorn fastapi_shop:app --fd {fd} --no-access-log");
 }
+
+#[test]
+fn a_gevent_program_exits_cleanly_while_the_thread_of_its_client_is_active() {
+    let Some(gunicorn) = installed(in_target("python/bin/gunicorn")) else { return };
+    let broker = broker_with_contract();
+    let project = tempfile::tempdir().expect("a temporary directory");
+    let generated = broker.command(&["gen", "--lang", "python", "--out", "queues"]).current_dir(project.path()).finish();
+    assert!(generated.status.success(), "{generated:?}");
+
+    for scenario in ["closed", "open", "late"] {
+        let mut command = Command::new(gunicorn.with_file_name("python"));
+        command.args(["-c", include_str!("../data/python/gevent_exit.py"), scenario]);
+        let ended = command.current_dir(project.path()).env("QWERQ_BROKER", broker.broker()).finish();
+        assert!(ended.status.success() && ended.stdout == b"published\n", "{scenario}: {ended:?}");
+    }
+}

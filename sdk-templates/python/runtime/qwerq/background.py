@@ -13,7 +13,7 @@ from .client import Client, ConnectOptions, connect
 from .durations import Duration, seconds
 from .errors import ClosedError, ConnectError
 from .event_loop import call_soon, refuse_callers, release_callers, result_of
-from .green import new_wakeup, start_thread
+from .green import leave_hubs, new_event_loop, new_wakeup, start_thread
 from .loan import Lender, Loan
 from .publish import Published, PublishOptions
 from .queue import Queue
@@ -113,7 +113,7 @@ class Background:
 
     def _live(self, started: Callable[[], None]) -> None:
         try:
-            self.loop = loop = asyncio.new_event_loop()
+            self.loop = loop = new_event_loop()
             _alive[self] = os.getpid()
         except Exception as error:  # such as too many open files
             self._error = error
@@ -208,6 +208,7 @@ async def _cancel_others() -> None:
 @atexit.register
 def _settle_at_exit() -> None:
     """Acks do not wait, and the threads that write them end with the program."""
+    leave_hubs()
     for background, process in _alive.copy().items():
         if process == os.getpid():
             try:

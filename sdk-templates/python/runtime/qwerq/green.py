@@ -2,16 +2,30 @@
 
 There `threading` makes greenlets. An event loop in a greenlet counts as running in all other greenlets, and Django then refuses its database to
 them. So the event loop gets a thread of the operating system, and a greenlet that waits for it lets the others run.
+
+That thread waits in a hub of its own, which is a greenlet. It must leave the hub before the interpreter shuts down: CPython then ends any thread
+that wakes up with `pthread_exit`, and unwinding the stack of a greenlet crashes the process. See `leave_hubs`.
 """
 
 from __future__ import annotations
 
+import asyncio
+import os
+import select
+import selectors
+import socket
 import sys
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
-__all__ = ["Wakeup", "is_patched", "new_wakeup", "start_thread"]
+__all__ = ["Wakeup", "is_patched", "leave_hubs", "new_event_loop", "new_wakeup", "start_thread"]
+
+# The id of the process that has called `leave_hubs`.
+_exiting: int | None = None
+# One process id for each thread that is destroying its hub. A forked child inherits entries, but not their threads.
+_destroying: list[int] = []
 
 
 def _gevent() -> Any:
@@ -36,9 +50,65 @@ def start_thread(act: Callable[[], None]) -> None:
         try:
             act()
         finally:
-            gevent.get_hub().destroy(destroy_loop=True)
+            _destroy_hub(gevent)
 
     gevent.monkey.get_original("_thread", "start_new_thread")(act_and_clean_up, ())
+
+
+def _destroy_hub(gevent: Any) -> None:
+    """Frees the hub of this thread. That switches to the hub, so an exiting process skips it."""
+    _destroying.append(os.getpid())
+    try:
+        if _exiting != os.getpid():
+            gevent.get_hub().destroy(destroy_loop=True)
+    finally:
+        _destroying.remove(os.getpid())
+
+
+def leave_hubs() -> None:
+    """Prepares for exit: waits for threads that are destroying their hubs. Each event loop leaves its hub the next time it wakes up."""
+    global _exiting
+    _exiting = os.getpid()
+    while _exiting in _destroying:
+        time.sleep(0.001)
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """Creates the event loop for a thread of `start_thread`."""
+    return _GreenLoop() if is_patched() and sys.platform != "win32" else asyncio.new_event_loop()
+
+
+class _GreenLoop(asyncio.SelectorEventLoop):
+    """Waits in the hub until `leave_hubs`, and in the operating system afterwards, so that later exit handlers can still use the client."""
+
+    def __init__(self) -> None:
+        selector: Any = selectors.DefaultSelector()
+        select_in_hub = selector.select
+
+        def wait(timeout: float | None) -> Any:
+            return _poll(selector, timeout) if _exiting == os.getpid() else select_in_hub(timeout)
+
+        selector.select = wait
+        super().__init__(selector)
+
+    async def getaddrinfo(self, *arguments: Any, **named: Any) -> Any:
+        if _exiting == os.getpid():
+            # The executor's threads are greenlets, which run only while the loop waits in the hub.
+            return socket.getaddrinfo(*arguments, **named)
+        return await super().getaddrinfo(*arguments, **named)
+
+
+def _poll(selector: selectors.BaseSelector, timeout: float | None) -> list[tuple[selectors.SelectorKey, int]]:
+    """Like `selector.select`, but without gevent. A ready socket is reported with all its events, which non-blocking I/O tolerates."""
+    keys = selector.get_map()
+    poll = _gevent().monkey.get_original("select", "poll")()
+    for key in keys.values():
+        reads = select.POLLIN if key.events & selectors.EVENT_READ else 0
+        writes = select.POLLOUT if key.events & selectors.EVENT_WRITE else 0
+        poll.register(key.fd, reads | writes)
+
+    ready = poll.poll(None if timeout is None else timeout * 1000)
+    return [(keys[descriptor], keys[descriptor].events) for descriptor, _ in ready]
 
 
 class Wakeup:
