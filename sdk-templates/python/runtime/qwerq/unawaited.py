@@ -5,15 +5,15 @@ A call counts when it has not begun and nothing refers to it any more. One that 
 
 from __future__ import annotations
 
-import asyncio
 import inspect
-import sys
 import weakref
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import wraps
 from types import CoroutineType
 from typing import Any, TypeVar, cast
+
+from .coroutine_function import as_coroutine_function
 
 __all__ = ["Calls", "check_calls", "current_calls", "watched"]
 
@@ -85,9 +85,5 @@ def watched(method: F) -> F:
             calls.add(coroutine)
         return coroutine
 
-    # `unittest.mock` and frameworks ask whether a function is async.
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(call)
-    else:
-        vars(call)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
-    return cast(F, call)
+    # `unittest.mock` and libraries such as tenacity ask whether a function is async.
+    return cast(F, as_coroutine_function(call, method))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
@@ -104,6 +105,22 @@ def test_a_handler_publishes_in_each_way_that_works(run: Run) -> None:
 
 def test_a_mock_of_a_queue_can_be_awaited() -> None:
     assert isinstance(create_autospec(qwerq.Queue, instance=True).publish, AsyncMock)
+
+
+def test_the_methods_of_a_client_are_coroutine_functions(run: Run) -> None:
+    worker = qwerq.Worker()
+
+    async def inspects(_: qwerq.Message[bytes]) -> None:
+        client = worker.client
+        mails = client.queue("mails")
+        for method in (qwerq.Client.close, client.close, client.admin.purge_queue, mails.publish, mails.fetch, client.service("prices").__call__):
+            assert inspect.iscoroutinefunction(method), method
+        assert mails.publish.__name__ == "publish"
+        assert list(inspect.signature(mails.publish).parameters) == ["message", "timeout", "options"]
+        await create_autospec(qwerq.Queue, instance=True).publish(b"x")
+
+    outcome = run(testing.handle(inspects, b"x"))
+    assert outcome.acked, outcome.reason
 
 
 def test_a_fetch_that_is_cancelled_as_its_reply_comes_gives_back(run: Run, tmp_path: Path) -> None:
