@@ -70,7 +70,8 @@ export interface ConnectOptions {
   token?: string;
   /**
    * This program handles messages or answers calls until it is told to stop: the first connection waits for the broker, and SIGTERM and Ctrl-C
-   * close the client, which lets handlers finish. A second Ctrl-C ends the program at once.
+   * close the client, which lets handlers finish. A second Ctrl-C ends the program at once. When the last `Worker` stops, the client's other
+   * consumers end too.
    */
   worker?: boolean;
   /** How long the first connection waits while no broker answers. Default: not at all; 30 s for a worker. */
@@ -157,7 +158,11 @@ export type Settlement =
  * one does but refuses the token.
  */
 export async function connectClient(address: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
-  for (const name of ["waitMs", "graceMs", "heartbeatMs", "connectTimeoutMs", "maxLeaseMs"] as const) {
+  for (const name of ["waitMs", "graceMs"] as const) {
+    // A deadline that has just passed means not to wait.
+    checkMillis(name, Math.max(options[name] ?? 0, 0));
+  }
+  for (const name of ["heartbeatMs", "connectTimeoutMs", "maxLeaseMs"] as const) {
     checkMillis(name, options[name]);
   }
   await prepareScopes();
@@ -174,6 +179,8 @@ export class Client implements AsyncDisposable {
   readonly hooks: readonly Hooks[];
   /** @internal For workers. */
   readonly graceMs: number;
+  /** @internal The workers that are running. */
+  readonly workers: Set<object> = new Set();
   readonly #connection: Connection;
   readonly #publisher: Publisher;
   readonly #fetched: Loop;
@@ -227,18 +234,21 @@ export class Client implements AsyncDisposable {
   }
 
   /** @internal A worker has stopped. Has its work confirmed. The client stays open, but lets the process end when it has nothing to do. */
-  async workerStopped(): Promise<void> {
+  async workerStopped(isLast = false): Promise<void> {
     const connection = this.#connection;
     // A WebSocket keeps the process alive until it is closed.
     if (connection.stopped !== undefined || (!connection.loosen() && this.#isWorker && connection.work.receivers.size === 0)) {
       return this.close();
+    }
+    if (isLast && this.#isWorker) {
+      await connection.endConsumers();
     }
     await connection.confirm(this.#publisher.unanswered.allAnswered());
   }
 
   /** Whether there is a connection at this moment. Without one, work waits. */
   get isConnected(): boolean {
-    return this.#connection.session !== undefined;
+    return this.state === "connected";
   }
 
   /** Before and between connections work waits. A client that is closed, or has given up, stays so. */
@@ -263,7 +273,7 @@ export class Client implements AsyncDisposable {
     // A receipt may be dropped.
     const failed = (error: unknown): void => this.#connection.work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) });
     const submitted = this.#publisher.submit(queue, payload, options, contract, failed);
-    return watch === undefined ? submitted : watch(submitted.then(({ result }) => ({ result: watch(result) })));
+    return watch === undefined ? submitted : watch(submitted.then(({ result }) => ({ result: watch(result, true) })));
   }
 
   /** Publishes many, and throws a BatchError unless all went well; it says what became of each. One bad message does not fail its neighbours. */

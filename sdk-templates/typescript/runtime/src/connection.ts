@@ -33,6 +33,9 @@ const CLOSE_TIMEOUT_MS = 5_000;
 /** The longest wait between two attempts to make the first connection. */
 const FIRST_PAUSE_MS_MAX = 1_000;
 
+/** After a worker has stopped, how long an idle WebSocket stays open. */
+const IDLE_MS = 500;
+
 /** What the connection needs to know. */
 export interface ConnectionOptions extends HelloOptions {
   readonly addresses: readonly string[];
@@ -65,6 +68,8 @@ export class Connection {
   #session: Session | undefined;
   /** Who leads instead of a node that does not answer. */
   #successor: string | undefined;
+  /** The broker's address, while the connection is closed for lack of work. */
+  #suspended: string | undefined;
   #agreed: Agreed | undefined;
   #closed: QwerqError | undefined;
   #closing: Promise<void> | undefined;
@@ -82,7 +87,7 @@ export class Connection {
       closing: false,
       retryKeys: new RetryKeys(),
       log: new Log(options.logger),
-      keepAlive: new KeepAlive(() => this.work.receivers.size > 0 || this.#hasWork || this.#session?.isBusy === true),
+      keepAlive: new KeepAlive(() => this.#isBusy),
     };
     onAbort(this.stop.signal, () => this.work.keepAlive.end());
     this.#options = options;
@@ -175,13 +180,18 @@ export class Connection {
     if (this.#closed !== undefined) {
       return "closed";
     }
-    return this.#session !== undefined ? "connected" : this.#agreed === undefined ? "connecting" : "reconnecting";
+    return (this.#session ?? this.#suspended) !== undefined ? "connected" : this.#agreed === undefined ? "connecting" : "reconnecting";
   }
 
   /** There is work. */
   wake(): void {
     this.work.keepAlive.hold();
     this.#session?.wake();
+    const address = this.#suspended;
+    if (address !== undefined) {
+      this.#suspended = undefined;
+      void this.#reconnect(address, 0);
+    }
   }
 
   /** Opens a subscription or a responder as soon as there is a connection, and again on each later one. The signal stops it, until that is forgotten. */
@@ -192,8 +202,8 @@ export class Connection {
       return () => {};
     }
     this.work.receivers.set(receiver.number, receiver);
-    this.work.keepAlive.hold();
     this.#session?.receivers.open(receiver);
+    this.wake();
     return onAbort(signal, receiver.stop);
   }
 
@@ -243,7 +253,29 @@ export class Connection {
   /** From now on only work keeps the process alive. Says whether the transport allows that. */
   loosen(): boolean {
     this.work.keepAlive.loosen();
-    return this.#session?.unref() ?? true;
+    const session = this.#session;
+    if (session === undefined || session.unref()) {
+      return true;
+    }
+    void optional(this.#suspendWhenIdle(session));
+    return false;
+  }
+
+  /** An open WebSocket keeps the process alive, so it is closed while there is no work. `wake` connects again. */
+  async #suspendWhenIdle(session: Session): Promise<void> {
+    while (this.#session === session) {
+      await sleep(IDLE_MS, this.stop.signal);
+      if (!this.#isBusy && this.work.calls.size === 0 && performance.now() - session.answeredAt >= IDLE_MS) {
+        session.suspend();
+      }
+    }
+  }
+
+  /** Ends all subscriptions, responders and fetches, and waits for the work that they have begun. The client stays open. */
+  async endConsumers(): Promise<void> {
+    const graceMs = this.work.receivers.size > 0 ? this.#options.graceMs : 0;
+    this.#stopTaking();
+    await new Promise<void>((resolve) => this.work.running.whenDone(graceMs, resolve));
   }
 
   /** Resolves when the broker has confirmed those publishes and all settlements so far. Rejects when it has answered nothing for a while. */
@@ -308,6 +340,10 @@ export class Connection {
     this.#leaveInTime(since);
   }
 
+  get #isBusy(): boolean {
+    return this.work.receivers.size > 0 || this.#hasWork || this.#session?.isBusy === true;
+  }
+
   get #hasWork(): boolean {
     return this.work.batchers.some(({ empty }) => !empty) || this.work.requests.size > 0;
   }
@@ -338,7 +374,7 @@ export class Connection {
     });
     this.#session = session;
     if (this.work.keepAlive.isLoose) {
-      session.unref();
+      this.loosen();
     }
     this.#successor = undefined;
     this.#agreed = link.agreed;
@@ -389,6 +425,10 @@ export class Connection {
       this.#end(new ClosedError());
       return;
     }
+    if (exit.how === "idle") {
+      this.#suspended = leader;
+      return;
+    }
     const why = exit.how === "lost" ? exit.why : new Error("the broker is going away");
     this.work.log.warn("the connection to the broker is lost", { why: reasonOf(why) });
     this.#tell({ state: "lost", why });
@@ -401,9 +441,9 @@ export class Connection {
   }
 
   /** Comes back, or says why not. */
-  async #reconnect(leader: string): Promise<void> {
+  async #reconnect(leader: string, firstPauseMs?: number): Promise<void> {
     let last: QwerqError = new DisconnectedError(false);
-    for (let pause = this.#backoff.next(); pause !== undefined; pause = this.#backoff.next()) {
+    for (let pause = firstPauseMs ?? this.#backoff.next(); pause !== undefined; pause = this.#backoff.next()) {
       try {
         await sleep(last instanceof Electing ? electionPause(pause, last) : pause, this.stop.signal);
         const link = await connectAny(leader, this.#options.addresses, this.#options, this.stop.signal);

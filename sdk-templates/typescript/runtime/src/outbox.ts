@@ -1,11 +1,12 @@
 // The publishes that one call of a handler has begun. Its messages are acknowledged only after them. If one fails and the program has not
-// awaited it, the attempt fails.
+// awaited it, the attempt fails, unless the program listens for `unhandledRejection`.
 //
 // An AsyncLocalStorage says which call publishes. Before Node 24 that slows every promise of the program, so it begins with the first publish
 // during a call. Without it, a publish that nobody awaits counts for all calls that run.
 
 import { Link } from "./chain.js";
 import { type Storage, isStorageCheap, newStorage } from "./scope.js";
+import { handlesRejections } from "./signals.js";
 import { defer } from "./turns.js";
 
 let storage: Storage<Outbox> | undefined;
@@ -28,11 +29,16 @@ class Watched<T> extends Promise<T> {
     this.isHeard = true;
     return super.then(resolved, rejected);
   }
+
+  /** Prevents an unhandled rejection without counting as heard. */
+  silence(): void {
+    void super.then(undefined, () => {});
+  }
 }
 
 interface Publish {
   readonly given: Watched<unknown>;
-  /** Resolves with the error, if there is one. */
+  /** Resolves with the error, if there is one that is not left to the program. */
   readonly outcome: Promise<{ error: unknown } | undefined>;
   /** It is known which call has begun it. */
   readonly isCertain: boolean;
@@ -68,37 +74,45 @@ export class Outbox {
 
   /** The handler has returned. Waits for its publishes, and throws the error of one that the program has not heard of. */
   async sent(): Promise<void> {
-    this.#link?.remove();
+    // A background task may publish forever, so later publishes do not delay the ack.
+    this.close();
     for (const publish of this.#publishes ?? []) {
       const failure = publish.isCertain || !publish.given.isHeard ? await publish.outcome : undefined;
       this.#publishes?.delete(publish);
       if (failure !== undefined && !publish.given.isHeard) {
         throw new Error("the handler did not await a publish, and it failed", { cause: failure.error });
       }
-      // Whoever awaits it may publish more, or end the process with its error.
+      // Whoever awaits it or listens for its rejection may end the process before the ack.
       await new Promise<void>(defer);
     }
   }
 
-  /** The call is over. */
+  /** Stops tracking new publishes. */
   close(): void {
     this.#isOpen = false;
     this.#link?.remove();
   }
 
   /** Gives what the program gets in place of a publish that begins now; `undefined` outside of handlers. */
-  static watcher(): (<T>(promise: Promise<T>) => Promise<T>) | undefined {
+  static watcher(): (<T>(promise: Promise<T>, isReceipt?: boolean) => Promise<T>) | undefined {
     const own = calling ?? storage?.getStore();
     if (own === undefined ? untraced.isAlone : !own.#isOpen) {
       return undefined;
     }
     storage ??= newStorage();
     const owners = own === undefined ? untraced.values() : [own];
-    return <T>(promise: Promise<T>): Promise<T> => {
+    return <T>(promise: Promise<T>, isReceipt = false): Promise<T> => {
       const given = new Watched<T>((resolve, reject) => void promise.then(resolve, reject));
       const succeeded = (): undefined => void owners.forEach((owner) => owner.#publishes?.delete(publish));
-      const publish: Publish = { given, outcome: given.then(succeeded, (error) => ({ error })), isCertain: own !== undefined };
-      given.isHeard = false;
+      const failed = (error: unknown): { error: unknown } | undefined => {
+        // A receipt may be dropped, so it never causes an unhandled rejection.
+        if (!isReceipt && handlesRejections()) {
+          return undefined;
+        }
+        given.silence();
+        return { error };
+      };
+      const publish: Publish = { given, outcome: promise.then(succeeded, failed), isCertain: own !== undefined };
       owners.forEach((owner) => (owner.#publishes ??= new Set()).add(publish));
       return given;
     };

@@ -29,8 +29,8 @@ const DRAIN_LIMIT_MS = 5_000;
 /** How long a node of a cluster may be silent, while something is expected of it, before it is asked whether it is there. */
 const ASK_AFTER_MS = 1_000;
 
-/** How a session ended: closed by this side, sent away by the broker (perhaps to a leader, as the details say), or lost. */
-export type Exit = { how: "closed" } | { how: "goaway"; details: Readonly<Record<string, string>> } | { how: "lost"; why: unknown };
+/** How a session ended: closed by this side, suspended while idle, sent away by the broker (perhaps to a leader, as the details say), or lost. */
+export type Exit = { how: "closed" | "idle" } | { how: "goaway"; details: Readonly<Record<string, string>> } | { how: "lost"; why: unknown };
 
 /** One connection. */
 export class Session {
@@ -89,6 +89,16 @@ export class Session {
   unref(): boolean {
     this.#transport.unref?.();
     return this.#transport.unref !== undefined;
+  }
+
+  /** Closes an idle connection. If settlements are unconfirmed, it only asks for their confirmation. */
+  suspend(): void {
+    this.sayNow();
+    if (this.#exchange.unconfirmed) {
+      void this.confirm();
+    } else if (!this.isBusy && this.leases.held === 0) {
+      this.#finish({ how: "idle" }, () => this.#transport.close());
+    }
   }
 
   /** Opens the subscriptions again, takes in what has been read already, and sends what waits. */

@@ -25,7 +25,7 @@ interface Process {
   readonly env: Readonly<Record<string, string | undefined>>;
   on(signal: Signal | "exit", listener: (signal: Signal) => void): void;
   off(signal: Signal | "exit", listener: (signal: Signal) => void): void;
-  listenerCount(signal: Signal): number;
+  listenerCount?(event: Signal | "unhandledRejection"): number;
   exit(code: number): never;
 }
 
@@ -74,6 +74,11 @@ export function atExit(act: () => void): () => void {
   };
 }
 
+/** Whether the program listens for unhandled rejections. */
+export function handlesRejections(): boolean {
+  return Boolean(processOf()?.listenerCount?.("unhandledRejection"));
+}
+
 function exits(): void {
   lastActs.forEach((act) => act());
 }
@@ -98,7 +103,7 @@ async function leave(all: readonly Closable[], signal: Signal): Promise<void> {
   await Promise.allSettled(all.map((one) => one.close()));
   // Most programs end by themselves now.
   await new Promise<void>((resolve) => background(resolve, LEAVE_MS));
-  if (process?.listenerCount(signal) === 1) {
+  if (process?.listenerCount?.(signal) === 1) {
     await Promise.allSettled(all.map((one) => one.closeShared?.()));
     background(() => process.exit(EXIT_CODES[signal]), LAST_MS);
   }

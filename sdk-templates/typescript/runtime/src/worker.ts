@@ -211,6 +211,10 @@ export class Worker {
     if (this.#parts.length === 0) {
       throw new TypeError("the worker has nothing to do; give it a handler by `handle`");
     }
+    if (!this.#stop.signal.aborted) {
+      // The client of an older output does not track its workers.
+      this.#client.workers?.add(this);
+    }
     const forgetSignals = closeOnSignals({ close: () => this.stop(), closeShared: () => this.#client.close() });
     const { ended } = this.#client;
     // A client that closes has waited for the handlers as long as it does.
@@ -286,7 +290,8 @@ export class Worker {
       }
       onAbort(this.#late.signal, over);
     });
-    await this.#client.workerStopped();
+    const { workers } = this.#client;
+    await this.#client.workerStopped(workers?.delete(this) && workers.size === 0);
   }
 
   /** The grace period is over. `run` fails if handlers still run. */

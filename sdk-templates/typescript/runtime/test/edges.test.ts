@@ -15,6 +15,7 @@ import { RejectError, RetryError, SnoozeError, Worker } from "../src/worker.js";
 import { Mailbox } from "./support/broker.js";
 import { agree, bytes, deliver, numbersOf } from "./support/consumer.js";
 import { test } from "./support/patience.js";
+import { setRejectionListeners } from "./support/rejections.js";
 import { leaseId, scene } from "./support/scene.js";
 
 const MAILS = { queue: "mails", version: 0, fingerprint: "" };
@@ -60,10 +61,32 @@ test("a_publish_that_a_handler_does_not_await_comes_before_the_ack_or_fails_its_
 });
 
 test("a_failed_publish_that_the_handler_catches_fails_nothing", async (t) => {
+  setRejectionListeners(t, []);
   const { failures } = await outcome(t, (_, client) => client.publish("mails", bytes("a"), { ttlMs: -1 }).catch(() => {}));
   assert.deepEqual(failures, []);
   const dropped = await outcome(t, (_, client) => void client.publish("mails", bytes("a"), { ttlMs: -1 }));
   assert.match(dropped.failures[0]?.reason ?? "", /ttlMs is -1/);
+});
+
+test("a_program_that_listens_for_unhandled_rejections_gets_the_error_of_a_dropped_publish", async (t) => {
+  const errors: unknown[] = [];
+  setRejectionListeners(t, [(error) => errors.push(error)]);
+  const { end, failures } = await outcome(t, (_, client) => void client.publish("mails", bytes("a"), { ttlMs: -1 }));
+  assert.deepEqual([end, failures, errors.length], ["acked", [], 1]);
+  assert.match(String(errors[0]), /ttlMs is -1/);
+});
+
+test("an_ack_does_not_wait_for_publishes_that_begin_after_the_handler_has_returned", async (t) => {
+  const { client, peer } = await scene(t);
+  const feed = async (): Promise<void> => {
+    await client.publish("rows", bytes("first"));
+    await client.publish("rows", bytes("never answered"));
+  };
+  new Worker({ client }).handle("q", () => void feed().catch(() => {})).run().catch(() => {});
+  deliver(peer, (await agree(peer)).subscription, [1]);
+  await peer.acceptPublish();
+  const frames = [await peer.frames.take(), await peer.frames.take()];
+  assert.deepEqual(new Set(frames.map(({ opcode }) => opcode)), new Set([Opcode.Publish, Opcode.Ack]));
 });
 
 test("a_verdict_counts_inside_a_wrapper_and_when_it_is_returned", async (t) => {
@@ -159,4 +182,10 @@ test("a_value_that_no_broker_takes_is_refused_and_not_repaired", async (t) => {
     await assert.rejects(act, { code: "invalid-argument" }, String(act));
   }
   await mails.publish({ value: "😀\ufffd" });
+});
+
+test("a_client_accepts_deadlines_that_have_just_passed", async () => {
+  const client = await connectClient("test", { dial: new TestBroker().dial, waitMs: -1, graceMs: -1 });
+  assert.equal(client.state, "connected");
+  await client.close();
 });
