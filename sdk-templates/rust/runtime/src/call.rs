@@ -11,6 +11,7 @@ use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Opcode, op, wire};
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::client_users::ConsumerHandle;
 use crate::error::Error;
 use crate::message::{Headers, Message};
 use crate::subscription_buffer::SubscriptionBuffer;
@@ -120,7 +121,7 @@ pub(crate) fn not_started(call_id: Bytes) -> wire::CallResponse {
 /// been told.
 #[derive(Debug)]
 pub struct Responder {
-    client: Client,
+    client: ConsumerHandle,
     buffer: Arc<SubscriptionBuffer<Call>>,
     ready: VecDeque<Call>,
     over: bool,
@@ -129,7 +130,12 @@ pub struct Responder {
 impl Responder {
     async fn open(client: &Client, queue: &str, options: ServeOptions) -> Result<Responder, Error> {
         let buffer = Arc::new(SubscriptionBuffer::new(client.next_subscription(), queue.into()));
-        let mut responder = Responder { client: client.clone(), buffer: Arc::clone(&buffer), ready: VecDeque::new(), over: false };
+        let mut responder = Responder {
+            client: ConsumerHandle::new(client.clone(), buffer.number),
+            buffer: Arc::clone(&buffer),
+            ready: VecDeque::new(),
+            over: false,
+        };
         match client.open_serve(buffer, options).await {
             Ok(_) => Ok(responder),
             Err(error) => {

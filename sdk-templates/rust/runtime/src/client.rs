@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::builder::ClientBuilder;
 use crate::call::{Call, ServeOptions};
+use crate::client_users::Users;
 use crate::connection;
 use crate::connection_state::ConnectionState;
 use crate::contract::{CallContract, Contract};
@@ -61,6 +62,7 @@ impl fmt::Debug for Client {
 /// Ends the connection task when the last client is gone.
 struct Handle {
     shared: Arc<Shared>,
+    users: Users,
 }
 
 impl Drop for Handle {
@@ -114,7 +116,7 @@ impl Client {
     pub(crate) async fn connect_with(settings: ClientBuilder) -> Result<Client, Error> {
         let shared = Arc::new(Shared::new(settings));
         connection::start(Arc::clone(&shared)).await?;
-        Ok(Client { handle: Arc::new(Handle { shared }) })
+        Ok(Client { handle: Arc::new(Handle { shared, users: Users::default() }) })
     }
 
     /// A handle for publishing to one queue: batches, pipelining.
@@ -264,9 +266,20 @@ impl Client {
         closed.await.unwrap_or(Ok(()))
     }
 
-    /// Whether no other handle of this client exists.
+    pub(crate) fn users(&self) -> &Users {
+        &self.handle.users
+    }
+
+    /// Ends all subscriptions and responders. Messages that the program has taken keep their leases.
+    pub(crate) fn end_consumers(&self) {
+        let numbers = self.users().consumers().clone();
+        numbers.into_iter().for_each(|number| self.unsubscribe_and_forget(number));
+    }
+
+    /// Whether this is the only handle, apart from those inside subscriptions and responders.
     pub(crate) fn is_last(&self) -> bool {
-        Arc::strong_count(&self.handle) == 1
+        let consumers = self.users().consumers();
+        Arc::strong_count(&self.handle) == 1 + consumers.len()
     }
 
     /// Waits until the broker has confirmed all settlements so far, and leaves the client open.

@@ -59,6 +59,7 @@ mod builder;
 mod call;
 mod cancel;
 mod client;
+mod client_users;
 mod cluster;
 mod connection;
 mod connection_state;

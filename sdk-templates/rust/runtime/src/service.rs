@@ -63,7 +63,7 @@ where
         self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
         let fingerprint = self.contract.known_fingerprint();
         let replied = self.client.call_under(self.contract.queue, fingerprint, message, timeout).await?;
-        Rep::decode(replied.payload).map_err(|source| self.decode_error(self.reply_type, source))
+        Rep::decode(replied.payload).map_err(|source| decode_error(self.contract.queue, self.reply_type, source))
     }
 
     /// Has `handler` answer calls, up to 32 at once, until the client is closed or the future dropped. A handler that panics answers with
@@ -107,17 +107,12 @@ where
     pub async fn responder(&self, options: ServeOptions) -> Result<TypedResponder<Req, Rep>, Error> {
         let options = ServeOptions { contract: self.contract.known_fingerprint(), ..options };
         let inner = self.client.serve(self.contract.queue, options).await?;
-        Ok(TypedResponder { inner, service: self.clone() })
+        Ok(TypedResponder { inner, contract: self.contract, types: PhantomData })
     }
+}
 
-    fn decode_error(&self, message_type: &str, source: prost::DecodeError) -> Error {
-        Error::Decode(std::sync::Arc::new(DecodeError {
-            queue: self.contract.queue.to_owned(),
-            seq: 0,
-            message_type: message_type.to_owned(),
-            source,
-        }))
-    }
+fn decode_error(queue: &str, message_type: &str, source: prost::DecodeError) -> Error {
+    Error::Decode(std::sync::Arc::new(DecodeError { queue: queue.to_owned(), seq: 0, message_type: message_type.to_owned(), source }))
 }
 
 impl<Req, Rep> Clone for Service<Req, Rep> {
@@ -142,7 +137,8 @@ impl<Req, Rep> fmt::Debug for Service<Req, Rep> {
 #[derive(Debug)]
 pub struct TypedResponder<Req, Rep> {
     inner: Responder,
-    service: Service<Req, Rep>,
+    contract: ContractInfo,
+    types: PhantomData<fn(Req) -> Rep>,
 }
 
 impl<Req, Rep> TypedResponder<Req, Rep>
@@ -162,7 +158,7 @@ where
                     return Some(Ok(TypedCall { body, call, reply: PhantomData }));
                 }
                 Err(source) => {
-                    let error = self.service.decode_error(self.service.contract.message_type, source);
+                    let error = decode_error(self.contract.queue, self.contract.message_type, source);
                     // Without a connection the caller has been told already.
                     let _ = call.fail(ErrorCode::SchemaViolation, error.to_string());
                 }

@@ -9,6 +9,7 @@ use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
 use crate::client::{Client, Reads};
+use crate::client_users::ConsumerHandle;
 use crate::credit::Credit;
 use crate::delivery::Delivery;
 use crate::error::Error;
@@ -176,7 +177,7 @@ impl StartAt {
 /// uncounted. Dropping it unsubscribes as [`Subscription::drain`] does, without waiting.
 #[derive(Debug)]
 pub struct Subscription {
-    client: Client,
+    client: ConsumerHandle,
     buffer: Arc<SubscriptionBuffer<Delivery>>,
     group: String,
     group_existed: bool,
@@ -200,7 +201,7 @@ impl Subscription {
         adaptive: bool,
     ) -> Result<Subscription, Error> {
         let mut subscription = Subscription {
-            client: client.clone(),
+            client: ConsumerHandle::new(client.clone(), buffer.number),
             buffer: Arc::clone(&buffer),
             group: String::new(),
             group_existed: false,

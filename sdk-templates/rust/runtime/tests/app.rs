@@ -423,3 +423,18 @@ async fn the_client_of_a_service_calls_under_its_contract() {
     });
     assert_eq!(quote.unwrap(), Quote { cents: 5 });
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_ends_with_the_app_that_was_given_its_client() {
+    let (client, mut peer, _broker) = connected().await;
+    let (audit, _) = tokio::join!(client.consume("audit", qwerq::ConsumeOptions::new()), peer.consume_ack());
+    let (ready, is_ready) = oneshot::channel();
+    let mut app = Running::start(App::new(client).worker(copy).on_ready(|| ready.send(()).unwrap()));
+    peer.consume_ack().await;
+    is_ready.await.unwrap();
+
+    app.stop();
+    goodbye(&mut peer).await;
+    app.ended().await.unwrap();
+    assert!(audit.unwrap().next().await.is_none());
+}

@@ -8,7 +8,7 @@ mod support;
 use std::future::pending;
 
 use qwerq::proto::{Opcode, wire};
-use qwerq::{App, Ctx, Failure, State};
+use qwerq::{App, ConnectionState, ConsumeOptions, Ctx, Failure, State};
 use support::{bytes_of, connected, delivered, seqs, signal};
 use tokio::sync::{mpsc, oneshot};
 
@@ -28,6 +28,11 @@ async fn stubborn(_order: Order, ctx: Ctx, State(tell): State<mpsc::UnboundedSen
 }
 
 #[tokio::test]
+async fn signals_stop_apps() {
+    the_first_signal_stops_an_app_and_the_second_cuts_short_what_still_runs().await;
+    a_signal_ends_a_loop_beside_the_app_and_leaves_a_shared_client_open().await;
+}
+
 async fn the_first_signal_stops_an_app_and_the_second_cuts_short_what_still_runs() {
     let (client, mut peer, _broker) = connected().await;
     let (tell, mut told) = mpsc::unbounded_channel();
@@ -54,4 +59,24 @@ async fn the_first_signal_stops_an_app_and_the_second_cuts_short_what_still_runs
     assert!(all.confirm && all.lease_ids.is_empty());
     peer.expect_end().await;
     app.await.unwrap().unwrap();
+}
+
+async fn a_signal_ends_a_loop_beside_the_app_and_leaves_a_shared_client_open() {
+    let (client, mut peer, _broker) = connected().await;
+    let (audit, opened) = tokio::join!(client.consume("audit", ConsumeOptions::new()), peer.consume_ack());
+    let (tell, _told) = mpsc::unbounded_channel::<&'static str>();
+    let (ready, is_ready) = oneshot::channel();
+    let app = tokio::spawn(App::new(client.clone()).state(tell).worker(stubborn).on_ready(move || ready.send(()).unwrap()).run());
+    peer.consume_ack().await;
+    is_ready.await.unwrap();
+
+    signal("TERM");
+    peer.unsubscribe().await;
+    assert_eq!(peer.unsubscribe().await.subscription, opened.subscription);
+    let (id, _) = peer.expect::<wire::Settle>(Opcode::Ack).await;
+    peer.send(Opcode::Settled, id, &wire::Settled::default()).await;
+    app.await.unwrap().unwrap();
+
+    assert!(audit.unwrap().next().await.is_none());
+    assert_eq!(client.state(), ConnectionState::Connected);
 }

@@ -55,6 +55,8 @@ pub struct App {
     client: Client,
     /// The app has connected the client itself.
     owns_client: bool,
+    /// The app runs until a signal, which is meant for the whole process.
+    handles_signals: bool,
     states: States,
     workers: Vec<Worker>,
     methods: Vec<(Method, ServeOptions)>,
@@ -77,10 +79,12 @@ impl App {
     }
 
     /// An app on that connection, which stays open after the app has ended if the program has another handle of it.
+    /// Subscriptions and responders do not count as handles.
     pub fn new(client: Client) -> App {
         App {
             client,
             owns_client: false,
+            handles_signals: false,
             states: States::default(),
             workers: Vec::new(),
             methods: Vec::new(),
@@ -157,9 +161,12 @@ impl App {
     /// Runs until Ctrl-C or SIGTERM. A second signal cuts short what still runs; two SIGTERM within a second are one. From here on these signals do not end the process by
     /// themselves any more, not even after the app has ended.
     ///
+    /// When a signal has stopped the last app of a client, the client's other subscriptions and responders end too.
+    ///
     /// # Errors
     /// What kept it from starting, or ended it before it was told to stop; see [`AppError`].
-    pub async fn run(self) -> Result<(), AppError> {
+    pub async fn run(mut self) -> Result<(), AppError> {
+        self.handles_signals = true;
         let mut signals = Signals::listen().map_err(AppError::Signals)?;
         let (stopper, stop) = Stopper::new();
         let (control, grace) = (stopper.clone(), self.grace);
@@ -207,6 +214,8 @@ impl App {
     async fn work(mut self, stopper: Stopper, stop: Stop) -> Result<(), AppError> {
         self.check()?;
         let (client, owns_client) = (self.client.clone(), self.owns_client);
+        let handles_signals = self.handles_signals;
+        let registration = client.users().register_app();
         let ready = self.ready.take();
         let ended = tokio::select! {
             biased;
@@ -220,6 +229,13 @@ impl App {
                 Err(error) => Err(error),
             },
         };
+
+        drop(registration);
+        if handles_signals && ended.is_ok() && !client.users().has_running_app() {
+            // The app has intercepted the signal, so a loop beside it would otherwise keep the process alive.
+            client.end_consumers();
+        }
+
         let closed = match (owns_client || client.is_last(), stop.is_abandoned()) {
             (false, _) => client.confirm_settlements().await,
             // What outlasts a handler that was cut short has had its time.
