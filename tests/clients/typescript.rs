@@ -99,6 +99,22 @@ fn imports_have_no_suffix_in_a_project_of_next_js() {
 }
 
 #[test]
+fn an_existing_output_keeps_its_import_suffix_unless_a_flag_changes_it() {
+    let broker = Broker::start(&[]);
+    register(&broker, "", &["-q", "everything", "-m", "kitchen.v1.Everything"]);
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    fs::write(folder.path().join("next.config.mjs"), "").expect("the folder is ours");
+    let out = folder.path().join("queues");
+
+    for (suffix, import) in [("js", "\"./queues.js\""), ("ts", "\"./queues.ts\""), ("none", "\"./queues\"")] {
+        for flags in [&["--import-suffix", suffix][..], &["--check"], &[]] {
+            assert!(generate(&broker, "", &out, flags).status.success(), "{suffix}: {flags:?}");
+        }
+        assert!(fs::read_to_string(out.join("index.ts")).expect("it was written").contains(import), "{suffix}");
+    }
+}
+
+#[test]
 fn the_commands_of_the_page_run_and_its_code_compiles() {
     // What the first block has made, for the others; and what the text calls by name.
     const GIVEN: &str = "import { connect } from \"./queues/index.js\";\nawait using q = await connect(\"localhost:9876\");\n\

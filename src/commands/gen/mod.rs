@@ -83,7 +83,7 @@ struct RunArgs {
     #[arg(short = 'I', long = "include", value_name = "DIR", requires = "from")]
     includes: Vec<PathBuf>,
     /// TypeScript: the suffix of imports: js for Node and bundlers, ts for Deno, Bun and type stripping, none for bundlers that need it
-    /// [default: js; none in a Next.js project]
+    /// [default: that of the existing output; else js, or none in a Next.js project]
     #[arg(long, value_enum, value_name = "SUFFIX")]
     import_suffix: Option<Suffix>,
     /// TypeScript: write enums as constant objects, so that Node runs the files without a compiler; with --import-suffix ts
