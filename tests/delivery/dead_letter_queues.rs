@@ -152,13 +152,30 @@ fn lists_show_the_dead_letters_of_both_places() {
 }
 
 #[test]
-fn a_redrive_and_a_purge_take_the_dead_letters_of_both_places() {
+fn a_purge_reports_what_it_leaves_in_the_queues_own_dlq_and_removes_it_only_by_name() {
+    let (broker, mut raw) = in_both_places(&[]);
+    contains_all(&run(&broker, "dlq purge orders"), &["kept 3 dead letters", "qwer-q dlq purge orders.dlq"]);
+    let kept = json!({"purged": 0, "kept": 3});
+    assert_eq!(json_lines(&broker, &["dlq", "purge", "orders", "--reason", "rejected", "--json"])[0], kept);
+    assert_eq!(
+        http::ask(broker.http, "POST", "/api/v1/queues/orders/dlq/purge", &[("Content-Type", "application/json")], b"{}").ok(),
+        kept
+    );
+
+    let listed = json_lines(&broker, &["dlq", "list", "orders", "--json"]);
+    run(&broker, &format!("dlq purge orders --id {}", listed[0]["id"].as_str().expect("an id")));
+    assert_eq!(payloads(raw.stored("orders.dlq")), ["b", "c"]);
+    assert_eq!(json_lines(&broker, &["dlq", "purge", "orders.dlq", "--json"])[0], json!({"purged": 2}));
+}
+
+#[test]
+fn a_redrive_takes_the_dead_letters_of_both_places_and_a_purge_those_of_the_named_queue() {
     for (command, back, own) in [
         ("redrive orders", &["x", "y", "a", "b", "c"][..], 0),
         ("redrive orders --rate 20/s", &["x", "y", "a", "b", "c"], 0),
         ("redrive orders -n 3", &["x", "y", "a"], 2),
         ("purge orders -n 2", &[], 3),
-        ("purge orders", &[], 0),
+        ("purge orders", &[], 3),
     ] {
         let (broker, mut raw) = in_both_places(&[b"x", b"y"]);
         run(&broker, &format!("dlq {command}"));

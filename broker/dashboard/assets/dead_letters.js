@@ -129,6 +129,11 @@ function target() {
 
 async function purge(path, choices) {
   let purged = 0;
-  for (const choice of choices) purged += (await send("POST", path, choice)).purged;
-  return `Purged: ${purged}.`;
+  let kept = "";
+  for (const choice of choices) {
+    const answer = await send("POST", path, choice);
+    purged += answer.purged;
+    kept = answer.kept ? ` Kept in ${page().dataset.queue}.dlq: ${answer.kept}. Select them to purge them.` : "";
+  }
+  return `Purged: ${purged}.${kept}`;
 }

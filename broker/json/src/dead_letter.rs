@@ -105,6 +105,9 @@ pub struct Redriven {
 pub struct Purged {
     /// Messages that were removed.
     pub purged: u64,
+    /// Dead letters that remain in `QUEUE.dlq` after a purge of the queue's named dead letter queue. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept: Option<u64>,
     /// Only with `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub searched: Option<Searched>,

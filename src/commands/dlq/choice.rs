@@ -95,6 +95,16 @@ impl ChoiceArgs {
         }
     }
 
+    /// How many dead letters `QUEUE.dlq` holds, if the command is for a named dead letter queue and there are any.
+    pub(super) async fn kept_in_own_dlq(&self, client: &Client) -> Option<u64> {
+        let own = self.dead_letter_queue();
+        if self.holder(client).await == own {
+            return None;
+        }
+        let depth = client.queue_info(&own).await.ok()?.depth;
+        (depth > 0).then_some(depth)
+    }
+
     pub(super) fn filter(&self) -> DeadLetterFilter {
         DeadLetterFilter {
             group: self.target.group.clone(),

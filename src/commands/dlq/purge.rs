@@ -14,7 +14,7 @@ use crate::output::{Output, progress};
 pub(super) struct PurgeArgs {
     #[command(flatten)]
     confirmation: ConfirmationArgs,
-    /// Print one JSON object: purged, and with --where unevaluated
+    /// Print one JSON object: purged, kept if some stay in QUEUE.dlq, and with --where unevaluated
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -36,11 +36,16 @@ pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     if purged == 0 && !args.json {
         args.choice.note_source(&client, "purge").await;
     }
-    let noun = if purged == 1 { "dead letter" } else { "dead letters" };
+    let noun = |count: u64| if count == 1 { "dead letter" } else { "dead letters" };
+    let kept = args.choice.kept_in_own_dlq(&client).await;
     let mut output = Output::stdout();
     match args.json {
-        true => output.json(&args.choice.json(&Purged { purged, searched: searched.clone() }, searched.as_ref()))?,
-        false => output.line(format!("removed {purged} {noun} of {queue}"))?,
+        true => output.json(&args.choice.json(&Purged { purged, kept, searched: searched.clone() }, searched.as_ref()))?,
+        false => output.line(format!("removed {purged} {} of {queue}", noun(purged)))?,
+    }
+    if let Some(kept) = kept.filter(|_| !args.json) {
+        let own = args.choice.dead_letter_queue();
+        output.line(format!("kept {kept} {} in {own}; to empty that queue too, run `qwer-q dlq purge {own}`", noun(kept)))?;
     }
     output.flush()
 }

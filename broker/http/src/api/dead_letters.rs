@@ -344,7 +344,8 @@ pub(crate) async fn redrive(
 
 /// Purge dead letters
 ///
-/// An empty object means all of them.
+/// An empty object means all of them. If the queue has a named dead letter queue, those in `QUEUE.dlq` stay, unless `ids` or the path names
+/// them.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/dlq/purge", tag = "dead letters",
     params(("queue" = String, Path, description = "The queue that they come from")), request_body = LetterChoice,
@@ -357,7 +358,8 @@ pub(crate) async fn purge(
 ) -> Result<Json<Purged>, Problem> {
     let (mut purged, mut searched) = (0, None);
     let mut left = Remaining::of(&choice);
-    for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
+    let queue = lookup_name(&session, queue).await;
+    for mut letters in choice.into_wire(queue.clone())? {
         while left.limit(&mut letters) {
             let done = session.ask(op::DeadLettersPurge, &letters).await?;
             Searched::add(&mut searched, done.searched);
@@ -369,7 +371,19 @@ pub(crate) async fn purge(
             }
         }
     }
-    Ok(Json(Purged { purged, searched }))
+    Ok(Json(Purged { purged, kept: kept_in_own_dlq(&mut session, &queue).await, searched }))
+}
+
+/// How many dead letters `QUEUE.dlq` holds, if the purge was for a named dead letter queue and the caller may see them.
+async fn kept_in_own_dlq(session: &mut LocalSession, queue: &str) -> Option<u64> {
+    if name::is_dlq(&dead_letter_queue(session, queue).await) {
+        return None;
+    }
+    let own = wire::QueueName { name: format!("{queue}{}", name::DLQ_SUFFIX) };
+    // Asking about a missing queue would count as a refused request.
+    session.broker().queue(&own.name).await?;
+    let depth = session.ask(op::QueueInfo, &own).await.ok()?.depth;
+    (depth > 0).then_some(depth)
 }
 
 impl LetterChoice {

@@ -114,5 +114,5 @@ pub(crate) async fn purge_finished(
     NoBody: NoBody,
 ) -> Result<Json<Purged>, Problem> {
     let purged = session.ask(op::RecordsPurge, &wire::QueueName { name }).await?;
-    Ok(Json(Purged { purged: purged.messages, searched: None }))
+    Ok(Json(Purged { purged: purged.messages, kept: None, searched: None }))
 }

@@ -187,7 +187,7 @@ pub(crate) async fn purge(
     NoBody: NoBody,
 ) -> Result<Json<Purged>, Problem> {
     let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
-    Ok(Json(Purged { purged: purged.messages, searched: None }))
+    Ok(Json(Purged { purged: purged.messages, kept: None, searched: None }))
 }
 
 /// Which messages a purge removes. Give `lane`, `where` or both.
@@ -222,7 +222,7 @@ pub(crate) async fn purge_messages(
 ) -> Result<Json<Purged>, Problem> {
     let dry_run = dry_run.unwrap_or(false);
     let mut purge = wire::MessagesPurge { queue: name, lane, filter: searched::filter(filter)?, dry_run, cursor: None, finished };
-    let mut sum = Purged { purged: 0, searched: None };
+    let mut sum = Purged { purged: 0, kept: None, searched: None };
     loop {
         let step = session.ask(op::MessagesPurge, &purge).await?;
         sum.purged += step.messages;

@@ -59,6 +59,13 @@ pub(super) struct Transfer<'a> {
     pub(super) for_all_groups: bool,
 }
 
+/// Whether a scan that begins in a named dead letter queue continues in `QUEUE.dlq`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    OneQueue,
+    BothQueues,
+}
+
 /// Dead letters that were chosen, and where to go on.
 struct Chosen {
     queue: QueueId,
@@ -119,13 +126,13 @@ fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<
 impl Admin<'_> {
     pub(in crate::shard) fn dead_letters(&mut self, wanted: &wire::DeadLetters) -> Handled<wire::Fetched> {
         let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
-        let Chosen { base, dead_letters, next_page, searched, .. } = self.choose(&wanted, Seq::MAX)?;
+        let Chosen { base, dead_letters, next_page, searched, .. } = self.choose(&wanted, Seq::MAX, Scope::BothQueues)?;
         let messages = dead_letters.into_iter().map(|(seq, _, dead_letter)| wire::Delivered { seq: base + seq, ..dead_letter }).collect();
         Ok(wire::Fetched { messages, next_seq: next_page, searched })
     }
 
     pub(in crate::shard) fn dead_letters_by_error(&mut self, wanted: &wire::DeadLetters) -> Handled<wire::DeadLetterKinds> {
-        let chosen = self.choose(wanted, Seq::MAX)?;
+        let chosen = self.choose(wanted, Seq::MAX, Scope::BothQueues)?;
         let mut tally = Tally::default();
         for (_, _, dead_letter) in &chosen.dead_letters {
             let [reason, error, at] = [REASON, ERROR, FAILED_AT].map(|name| header(dead_letter, name).unwrap_or_default());
@@ -139,7 +146,9 @@ impl Admin<'_> {
     pub(in crate::shard) fn dead_letters_purge(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Handled<wire::Purged> {
         self.commit()?;
         let (end, cursor) = self.take_cursor(requester, wanted);
-        let Chosen { queue, dead_letters, end, next, searched, .. } = self.choose(wanted, end)?;
+        // `QUEUE.dlq` may hold the only copy of an invalid message, so a purge must name that queue or the message.
+        let scope = if wanted.id.is_empty() { Scope::OneQueue } else { Scope::BothQueues };
+        let Chosen { queue, dead_letters, end, next, searched, .. } = self.choose(wanted, end, scope)?;
         self.save_cursor(cursor, next, end);
         let messages = dead_letters.len() as u64;
         if !dead_letters.is_empty() {
@@ -195,7 +204,7 @@ impl Admin<'_> {
         let (end, cursor) = end_seq.map_or_else(|| self.take_cursor(requester, &wanted), |end| (end, None));
         check_payload(redrive, &wanted)?;
         let to = self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })?;
-        let mut chosen = self.choose(&wanted, end)?;
+        let mut chosen = self.choose(&wanted, end, Scope::BothQueues)?;
         if end_seq.is_some() {
             chosen.next = chosen.next_page;
         }
@@ -422,7 +431,7 @@ impl Admin<'_> {
     }
 
     /// The dead letters below the position `end` that match a request, as many as one request handles.
-    fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq) -> Handled<Chosen> {
+    fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq, scope: Scope) -> Handled<Chosen> {
         let source = source_name(&wanted.queue);
         // A queue that names a dead letter queue may still have dead letters in its `.dlq`, and that name means those.
         if name::is_dlq(&wanted.queue) && self.state().queue_named(source).is_none_or(|source| source.options.dead_letter_queue.is_empty())
@@ -469,9 +478,10 @@ impl Admin<'_> {
             dead_letters.iter_mut().for_each(|(.., message)| message.schema_version = version_in(source, holder, message.schema_version));
         }
         let searched = search.map(|search| self.end_search(search, next.map_or(0, |next| end - next)));
-        let next_page = next.map(|seq| base + seq).or_else(|| self.next_holder_at(&wanted.queue, wanted.from_seq));
+        let next_holder = self.next_holder_at(&wanted.queue, wanted.from_seq).filter(|_| scope == Scope::BothQueues);
+        let next_page = next.map(|seq| base + seq).or(next_holder);
         if let Some(from_seq) = next_page.filter(|_| next.is_none() && dead_letters.is_empty() && searched.is_none()) {
-            return self.choose(&wire::DeadLetters { from_seq, ..wanted.clone() }, Seq::MAX);
+            return self.choose(&wire::DeadLetters { from_seq, ..wanted.clone() }, Seq::MAX, scope);
         }
         let next = next_page.filter(|_| dead_letters.len() < max);
         Ok(Chosen { queue: id, base, end: base + end, next, dead_letters, next_page, searched })
