@@ -15,6 +15,7 @@ mod denials;
 mod events;
 mod extract;
 mod generator_workarounds;
+mod ignored_options;
 mod json_text;
 mod login;
 mod metrics;
@@ -138,12 +139,14 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         router.method_not_allowed_fallback(method_not_allowed)
     };
     let access = state.access();
-    let long_polls = api::long_poll_routes().route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, with_timeout));
-    let immediate = api::routes().routes(routes!(asyncapi::asyncapi_json)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
+    let checked = |routes: OpenApiRouter<HttpState>| routes.route_layer(from_fn_with_state(state.clone(), ignored_options::refuse));
+    let long_polls = checked(api::long_poll_routes()).route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, with_timeout));
+    let immediate =
+        checked(api::routes()).routes(routes!(asyncapi::asyncapi_json)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let events = OpenApiRouter::new().route("/api/v1/ws", any(events::events));
     let api = immediate.merge(long_polls).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
     let scraped = group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
-    let open = group(open(state.dashboard).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)))
+    let open = group(checked(open(state.dashboard)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)))
         .layer(from_fn_with_state(Arc::clone(access), access::without_token));
     let pages = (state.dashboard.pages)().route_layer(from_fn_with_state(state.clone(), when_ready));
     let pages = guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));

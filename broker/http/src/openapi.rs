@@ -206,8 +206,11 @@ fn text(mut document: Spec) -> String {
     responses((status = 200, description = "An OpenAPI 3.1 document", body = serde_json::Value, content_type = "application/json"))
 )]
 pub(crate) async fn openapi_json(State(state): State<HttpState>) -> Response {
-    /// It is made for the first request, because most brokers never get one.
+    ([(header::CONTENT_TYPE, "application/json")], document(state)).into_response()
+}
+
+/// The document in JSON. It is built on first use, because most brokers never need it.
+pub(crate) fn document(state: HttpState) -> &'static str {
     static DOCUMENT: OnceLock<String> = OnceLock::new();
-    let document = DOCUMENT.get_or_init(|| text(router(state).1));
-    ([(header::CONTENT_TYPE, "application/json")], document.as_str()).into_response()
+    DOCUMENT.get_or_init(|| text(router(state).1))
 }

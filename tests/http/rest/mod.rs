@@ -12,6 +12,7 @@ mod generated;
 mod group_messages;
 mod groups;
 mod history;
+mod ignored_options;
 mod leases;
 mod message_options;
 mod messages;

@@ -14,6 +14,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::HttpState;
 use crate::extract::{BodyKind, Path, Query, RawBody, caller, parse};
+use crate::ignored_options::ignored;
 use crate::problem::Problem;
 use crate::proto_text::{CompiledService, CompiledText, Definition, ProtoText, RpcContract};
 
@@ -44,7 +45,7 @@ pub(crate) struct Candidate {
 }
 
 /// The other fields, if the body is a raw descriptor set.
-#[derive(Debug, Default, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct CandidateQuery {
@@ -62,6 +63,25 @@ pub(crate) struct CandidateQuery {
     rules: String,
 }
 
+impl CandidateQuery {
+    /// Refuses a parameter that has had no effect on `register`. Beside a JSON body, the query may only repeat the body.
+    fn check_applied(&self, register: &wire::SchemaRegister) -> Result<(), Problem> {
+        let differs = |given: Option<&String>, applied: &str| given.is_some_and(|given| !given.is_empty() && given != applied);
+        let parameters = [
+            ("message_type", differs(self.message_type.as_ref(), &register.message_type)),
+            ("reply_type", differs(self.reply_type.as_ref(), &register.reply_type)),
+            ("result_type", differs(self.result_type.as_ref(), &register.result_type)),
+            ("compatibility_for", differs(Some(&self.compatibility_for), &register.compatibility_for)),
+            ("rules", differs(Some(&self.rules), &register.rules)),
+            ("force", self.force && !register.force),
+        ];
+        match parameters.into_iter().find(|(_, is_ignored)| *is_ignored) {
+            Some((name, _)) => Err(ignored(name, "query", "put it in the JSON body")),
+            None => Ok(()),
+        }
+    }
+}
+
 /// The registration that a request proposes. The queue is the last part of the request's path.
 pub(crate) struct ProposedContract(pub(crate) wire::SchemaRegister);
 
@@ -71,14 +91,16 @@ impl FromRequest<HttpState> for ProposedContract {
     async fn from_request(request: Request, state: &HttpState) -> Result<ProposedContract, Problem> {
         let (mut parts, body) = request.into_parts();
         let Path(queue) = Path::<String>::from_request_parts(&mut parts, state).await?;
-        let Query(query) = Query::from_request_parts(&mut parts, state).await?;
+        let Query(query) = Query::<CandidateQuery>::from_request_parts(&mut parts, state).await?;
         let kind = BodyKind::of(&parts.headers);
         let is_check = parts.extensions.get::<MatchedPath>().is_some_and(|route| route.as_str().ends_with("/check"));
         let caller = caller(&parts)?;
         let RawBody(body) = RawBody::from_request(Request::from_parts(parts, body), state).await?;
         // The broker compiles nothing for a caller without the right.
         state.broker.demand(&caller, if is_check { "contract.check" } else { "contract.register" }, Right::Contract, &queue)?;
-        read(&state.proto_text, queue, query, kind, body).await.map(ProposedContract)
+        let register = read(&state.proto_text, queue, query.clone(), kind, body).await?;
+        query.check_applied(&register)?;
+        Ok(ProposedContract(register))
     }
 }
 

@@ -1,7 +1,6 @@
 //! /api/v1/queues/{queue}/groups: consumer groups, their progress and how to move them.
 
 use axum::Json;
-use axum::extract::RawQuery;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::LocalSession;
@@ -159,23 +158,10 @@ pub(crate) async fn update(
         ("qwerq-removed" = u64, description = "Messages that have left the queue, because no group waits for them any more"),
     )))
 )]
-pub(crate) async fn delete(
-    Session(mut session): Session,
-    Path((queue, group)): Path<(String, String)>,
-    RawQuery(query): RawQuery,
-) -> Result<Response, Problem> {
-    refuse_dry_run(query.as_deref())?;
+pub(crate) async fn delete(Session(mut session): Session, Path((queue, group)): Path<(String, String)>) -> Result<Response, Problem> {
     let request = wire::GroupRequest { queue, group, start_at: None };
     let done = session.ask(op::GroupDelete, &request).await?;
     Ok((StatusCode::NO_CONTENT, [("qwerq-dropped", done.dropped()), ("qwerq-removed", done.removed())]).into_response())
-}
-
-/// Older brokers ignore the query and make the change, so a dry run is a route of its own.
-fn refuse_dry_run(query: Option<&str>) -> Result<(), Problem> {
-    match query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("dry"))) {
-        false => Ok(()),
-        true => Err(Problem::new(ErrorCode::InvalidArgument, "this route has no dry run; GET the group's path with `/preview` instead")),
-    }
 }
 
 /// The change to preview.
@@ -234,10 +220,8 @@ pub(crate) async fn preview(
 pub(crate) async fn seek(
     Session(mut session): Session,
     Path((queue, group)): Path<(String, String)>,
-    RawQuery(query): RawQuery,
     JsonBody(to): JsonBody<SeekTo>,
 ) -> Result<Json<Group>, Problem> {
-    refuse_dry_run(query.as_deref())?;
     let start_at = Some(start_at::parse(&to.from)?);
     let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
     let done = session.ask(op::Seek, &request).await?;

@@ -1,0 +1,140 @@
+//! Classifies the names of parameters. A name is an option if any REST route takes it, so the list grows with the OpenAPI document.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::http::Method;
+use serde_json::Value;
+
+/// Options that no route takes, but that users know from the command line or from other APIs. Normalized.
+const FOREIGN_OPTIONS: &[&str] = &[
+    "check",
+    "consumer",
+    "consumergroup",
+    "count",
+    "delayed",
+    "except",
+    "exclude",
+    "filter",
+    "ifempty",
+    "ifunused",
+    "keep",
+    "match",
+    "messageid",
+    "n",
+    "newerthan",
+    "noop",
+    "olderthan",
+    "only",
+    "prefix",
+    "preview",
+    "query",
+    "selector",
+    "simulate",
+    "tenant",
+    "validateonly",
+    "whatif",
+];
+
+/// Cache busters, tracing ids and output preferences. Normalized.
+const HARMLESS: &[&str] = &[
+    "cache",
+    "cachebust",
+    "cachebuster",
+    "cb",
+    "correlationid",
+    "format",
+    "nocache",
+    "nonce",
+    "pretty",
+    "r",
+    "rand",
+    "random",
+    "requestid",
+    "rnd",
+    "t",
+    "timestamp",
+    "trace",
+    "traceid",
+    "traceparent",
+    "v",
+];
+
+/// The names that one route takes.
+pub(super) struct Route {
+    pub(super) query: BTreeSet<String>,
+    pub(super) body: BTreeSet<String>,
+}
+
+/// The names that the REST API takes.
+pub(super) struct Vocabulary {
+    /// By lower-case method and path template.
+    routes: BTreeMap<(String, String), Route>,
+    /// The normalized names of all selectors and options.
+    options: BTreeSet<String>,
+}
+
+impl Vocabulary {
+    /// Collects the names from an OpenAPI document.
+    pub(super) fn of(document: &Value) -> Vocabulary {
+        let mut routes = BTreeMap::new();
+        let mut options: BTreeSet<String> = FOREIGN_OPTIONS.iter().map(|name| (*name).to_owned()).collect();
+        for (path, item) in entries(&document["paths"]).filter(|(path, _)| path.starts_with("/api/")) {
+            for (method, operation) in entries(item) {
+                let contents = entries(&operation["requestBody"]["content"]);
+                let body = contents.flat_map(|(_, content)| properties(document, &content["schema"])).collect();
+                let route = Route { query: parameters(operation, "query"), body };
+                options.extend(route.query.iter().chain(&route.body).chain(&parameters(operation, "path")).map(|name| normalized(name)));
+                routes.insert((method.clone(), path.clone()), route);
+            }
+        }
+        // In a query, a token is the credential for a proxy and selects nothing.
+        options.remove("token");
+        Vocabulary { routes, options }
+    }
+
+    pub(super) fn route(&self, method: &Method, path: &str) -> Option<&Route> {
+        self.routes.get(&(method.as_str().to_ascii_lowercase(), path.to_owned()))
+    }
+
+    /// Whether a client that sends this name expects it to change what the request does.
+    pub(super) fn is_option(&self, name: &str) -> bool {
+        let name = normalized(name);
+        self.options.contains(&name) || name.starts_with("dry")
+    }
+}
+
+/// Whether the request means the same without this parameter.
+pub(super) fn is_harmless(name: &str, value: &str) -> bool {
+    let is_cache_buster = name.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'_' | b'.'));
+    let normal = normalized(name);
+    let is_real_run = normal == "dryrun" && (value.eq_ignore_ascii_case("false") || value == "0");
+    is_cache_buster || is_real_run || name.starts_with("utm_") || HARMLESS.contains(&normal.as_str())
+}
+
+/// Removes case, separators, an index, a unit and a plural, so that `dryRun`, `ids[0]` and `delay` match `dry_run`, `id` and `delay_ms`.
+fn normalized(name: &str) -> String {
+    let base = name.split(['[', '.']).next().unwrap_or_default();
+    let letters: String = base.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase()).collect();
+    letters.trim_end_matches("ms").trim_end_matches('s').to_owned()
+}
+
+fn parameters(operation: &Value, place: &str) -> BTreeSet<String> {
+    let in_place = elements(&operation["parameters"]).filter(|parameter| parameter["in"] == place);
+    in_place.filter_map(|parameter| parameter["name"].as_str()).map(str::to_owned).collect()
+}
+
+/// The top-level keys of the objects that a schema allows.
+fn properties(document: &Value, schema: &Value) -> Vec<String> {
+    let referenced = schema["$ref"].as_str().and_then(|reference| document.pointer(reference.trim_start_matches('#')));
+    let combined = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|keyword| elements(&schema[keyword]));
+    let inherited = combined.chain(referenced).flat_map(|schema| properties(document, schema));
+    entries(&schema["properties"]).map(|(name, _)| name.clone()).chain(inherited).collect()
+}
+
+fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+fn elements(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
+}
