@@ -114,7 +114,7 @@ fn typed(page: &str) -> String {
             text.push('\n');
         }
     }
-    text.replace("\\\n", " ").replace("cargo run --release -- ", "qwer-q ").replace("cargo run -- ", "qwer-q ")
+    text.replace("\\\n", " ").replace("cargo run -- ", "qwer-q ")
 }
 
 /// Every page for users.

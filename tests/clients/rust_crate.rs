@@ -23,9 +23,6 @@ tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 
 # As in this repository, so that most of what both depend on is compiled once.
 [profile.dev]
-debug = "line-tables-only"
-
-[profile.dev.package."*"]
 debug = false
 
 # Nobody has published them.

@@ -74,7 +74,7 @@ fn golden_trees_compile_where_every_lint_is_denied() {
     let runtime = workspace.join("sdk-templates/rust/runtime");
     let manifest = format!(
         "[package]\nname = \"user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\nqwerq = {{ path = {runtime:?} }}\n\n\
-         [workspace]\n\n[profile.dev]\ndebug = \"line-tables-only\"\n\n[profile.dev.package.\"*\"]\ndebug = false\n"
+         [workspace]\n\n[profile.dev]\ndebug = false\n"
     );
     fs::write(dir.path().join("Cargo.toml"), manifest).expect("write");
     let mut lib = STRICT.to_owned();

@@ -378,7 +378,7 @@ fn cargo_check(workspace: &Path, crates: &[String]) -> Result<(), String> {
     for name in crates {
         write!(manifest, "\"{name}\", ").expect("a string takes text");
     }
-    manifest.push_str("]\n\n[profile.dev]\ndebug = \"line-tables-only\"\n\n[profile.dev.package.\"*\"]\ndebug = false\n");
+    manifest.push_str("]\n\n[profile.dev]\ndebug = false\n");
     fs::write(workspace.join("Cargo.toml"), manifest).expect("writable");
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in the workspace");
     fs::copy(own.join("Cargo.lock"), workspace.join("Cargo.lock")).expect("the lockfile is committed");

@@ -59,7 +59,7 @@ async fn qwer_q(binary: Option<&Path>) -> Result<Installed> {
     let program = match binary {
         Some(binary) => binary.canonicalize().with_context(|| format!("--binary {}", binary.display()))?,
         None => {
-            output(Command::from(cargo::command()).args(["build", "--release", "--bin", "qwer-q"]).current_dir(root())).await?;
+            output(Command::from(cargo::command()).args(["build", "--release", "--package", "qwer-q"]).current_dir(root())).await?;
             target_dir().join("release/qwer-q")
         }
     };

@@ -303,6 +303,7 @@ pub(crate) fn bytes_of(message: &impl prost::Message) -> Bytes {
 /// Sends this process a signal, by its name. Every test of the process gets it.
 #[cfg(unix)]
 pub(crate) fn signal(name: &str) {
-    let sent = Command::new("kill").args(["-s", name, &std::process::id().to_string()]).status().unwrap();
+    // The shell has `kill` built in, whereas slim images lack the program.
+    let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {}", std::process::id())]).status().unwrap();
     assert!(sent.success());
 }
