@@ -21,6 +21,7 @@ use qwerq_codegen::{
     folder, generate,
     output::Output,
 };
+use qwerq_contracts::{Answer, StoredFiles};
 
 /// The folders of tests/golden, sorted.
 pub(crate) fn cases() -> Vec<PathBuf> {
@@ -37,7 +38,16 @@ pub(crate) fn request(folder: &Path) -> Request {
 
 /// What a folder asks for in that language.
 pub(crate) fn request_in(language: Language, folder: &Path) -> Request {
-    let folder = folder::read(folder, &[]).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let is_smoke_case = folder.ends_with("golden/shop/in") || folder.ends_with("go/in");
+    let mut folder = folder::read(folder, &[]).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    if is_smoke_case {
+        // `qwer-q gen` adds fingerprints, and tests/smoke compares its output with the same golden trees.
+        for contract in &mut folder.contracts {
+            let files = StoredFiles::of_set(contract.descriptor_set.clone()).expect("the descriptors link");
+            let answer = Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref());
+            contract.fingerprint = files.fingerprint(&contract.message_type, answer).expect("the types exist");
+        }
+    }
     Request { language, contracts: folder.contracts, types: Some(folder.types) }
 }
 

@@ -58,11 +58,13 @@ var (
 	everythingContract = qwerq.Contract{
 		Queue:       "everything",
 		MessageType: "go.everything.v1.Everything",
+		Fingerprint: "80b51f93e1dc3705322542c69a1cca972a374503dd09ec4ffaa47b63d3b9ec7c",
 	}
 	pricingGetQuoteContract = qwerq.Contract{
 		Queue:       "pricing.get_quote",
 		MessageType: "go.everything.v1.Everything",
 		ReplyType:   "google.protobuf.StringValue",
+		Fingerprint: "7161ea83099c62aabf98377862bfea6209f2ea3a762b3472bed8cced40499399",
 	}
 )
 

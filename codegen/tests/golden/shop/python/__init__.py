@@ -14,8 +14,8 @@ from .shop.v1 import pricing_pb2 as _shop_dot_v1_dot_pricing__pb2
 qwerq.require_runtime("0.1")
 
 # What each queue's contract was when this was generated.
-ORDERS_CREATED = qwerq.Contract("orders.created", _shop_dot_v1_dot_order__pb2.Order, version=0, fingerprint="")
-PRICING_GET_QUOTE = qwerq.CallContract("pricing.get_quote", _shop_dot_v1_dot_pricing__pb2.QuoteRequest, _shop_dot_v1_dot_pricing__pb2.Quote, version=0, fingerprint="")
+ORDERS_CREATED = qwerq.Contract("orders.created", _shop_dot_v1_dot_order__pb2.Order, version=0, fingerprint="a83243addabeb68233c513a55379a4543ac21f2b80f1ae72428434b701d1407b")
+PRICING_GET_QUOTE = qwerq.CallContract("pricing.get_quote", _shop_dot_v1_dot_pricing__pb2.QuoteRequest, _shop_dot_v1_dot_pricing__pb2.Quote, version=0, fingerprint="cf1e0de36065eac6f97ec4b190aa235388d09242746c09e39c57d18b21e5cf19")
 
 
 class Queues(qwerq.Queues):

@@ -23,8 +23,8 @@ export class Queues implements AsyncDisposable {
   constructor(connected: AnyClient) {
     const client = connected as Client;
     this.client = client;
-    this.ordersCreated = makeQueue(client, OrderSchema, { queue: "orders.created", version: 0, fingerprint: "" });
-    this.pricingGetQuote = makeService(client, QuoteRequestSchema, QuoteSchema, { queue: "pricing.get_quote", version: 0, fingerprint: "" });
+    this.ordersCreated = makeQueue(client, OrderSchema, { queue: "orders.created", version: 0, fingerprint: "a83243addabeb68233c513a55379a4543ac21f2b80f1ae72428434b701d1407b" });
+    this.pricingGetQuote = makeService(client, QuoteRequestSchema, QuoteSchema, { queue: "pricing.get_quote", version: 0, fingerprint: "cf1e0de36065eac6f97ec4b190aa235388d09242746c09e39c57d18b21e5cf19" });
   }
 
   /** Sends all that waits, has it confirmed, gives leases back, and closes the connection. */
@@ -47,5 +47,5 @@ export const outbox: {
   /** The outbox of queue `orders.created`. */
   readonly ordersCreated: QueueOutbox<typeof OrderSchema>;
 } = {
-  ordersCreated: /*@__PURE__*/ makeOutbox(OrderSchema, "orders.created", ""),
+  ordersCreated: /*@__PURE__*/ makeOutbox(OrderSchema, "orders.created", "a83243addabeb68233c513a55379a4543ac21f2b80f1ae72428434b701d1407b"),
 };
