@@ -114,7 +114,7 @@ fn a_result_without_a_type_is_kept_unless_the_queue_is_strict() {
 
 #[test]
 fn a_strict_queue_refuses_a_worker_until_its_result_type_is_registered() {
-    for (mode, expected) in [("strict", ["contract-required", "contract-unknown"]), ("permissive", ["accepted"; 2])] {
+    for (mode, expected) in [("strict", ["contract-required", "accepted"]), ("permissive", ["accepted"; 2])] {
         let (broker, mut raw) = start(wire::QueueOptions { schema_mode: Some(mode.to_owned()), ..keeping() });
         let newest = CONTRACT.replace("string invoice = 1;", "string invoice = 1; int32 cents = 2;");
         let contract = try_register(&mut raw, &registration("staging", &newest)).expect("a version").fingerprint;
@@ -125,15 +125,26 @@ fn a_strict_queue_refuses_a_worker_until_its_result_type_is_registered() {
         };
 
         try_register(&mut raw, &wire::SchemaRegister { result_type: String::new(), ..registration("q", CONTRACT) }).expect("a version");
+        assert_eq!(subscribe(false), "accepted");
         let without_result_type = subscribe(true);
         register(&mut raw, "q");
         let with_older_result_type = subscribe(true);
         assert_eq!([without_result_type, with_older_result_type], expected);
-        assert_eq!(subscribe(false), "accepted");
 
         try_register(&mut raw, &registration("q", &newest)).expect("a version");
         assert_eq!(subscribe(true), "accepted");
     }
+}
+
+#[test]
+fn a_strict_queue_keeps_the_added_fields_of_a_worker_that_is_ahead_of_its_contract() {
+    let (_broker, mut raw) = start(wire::QueueOptions { schema_mode: Some("strict".to_owned()), ..keeping() });
+    register(&mut raw, "q");
+    let unregistered = |result: &'static [u8]| wire::Settle { contract: vec![7; 32].into(), ..with_result(result.into()) };
+
+    let (refused, status) = handle(&mut raw, unregistered(&[0x10, 5]));
+    assert_eq!((refused, status.result.as_deref()), (None, Some(&[0x10, 5][..])));
+    assert_eq!(handle(&mut raw, unregistered(&[0x0a, 1, 0xff])).1.state, "dead-letter");
 }
 
 #[test]

@@ -34,32 +34,22 @@ fn result_version<'a>(contract: &'a QueueContract, declared: &[u8]) -> Option<&'
 }
 
 fn no_result_type(queue: &str) -> wire::Error {
-    let text = format!("queue `{queue}` is strict and has no result type; register one: {}", register_command(queue));
+    let text = format!(
+        "queue `{queue}` is strict and has no result type; register one: qwer-q contract register -q {queue} -p FILE -m TYPE --result TYPE"
+    );
     ErrorCode::ContractRequired.with(text).detail("queue", queue)
 }
 
-fn register_command(queue: &str) -> String {
-    format!("qwer-q contract register -q {queue} -p FILE -m TYPE --result TYPE")
-}
-
 impl Shard {
-    /// Refuses a consumer whose result type a strict queue does not know. Its messages would become dead letters after the work is done.
+    /// Refuses a consumer that returns results if its strict queue has no result type. Each message would be dead-lettered after its work.
     pub(super) fn check_result_type(&self, consume: &wire::Consume) -> Result<(), wire::Error> {
         let name = &*consume.queue;
         if !consume.returns_results || qwerq_proto::name::is_dlq(name) || self.parts.policies.unknown(name) != Unknown::Refuse {
             return Ok(());
         }
 
-        let contract = self.parts.registry.get(name).filter(|contract| result_version(contract, &consume.contract).is_some());
-        let Some(contract) = contract else { return Err(no_result_type(name)) };
-        if contract.is_unknown(&consume.contract) {
-            let text = format!(
-                "queue `{name}` is strict and does not know the contract of this worker's results; register it first: {}",
-                register_command(name)
-            );
-            return Err(ErrorCode::ContractUnknown.with(text).detail("queue", name));
-        }
-        Ok(())
+        let has_result_type = self.parts.registry.get(name).is_some_and(|contract| result_version(&contract, &consume.contract).is_some());
+        if has_result_type { Ok(()) } else { Err(no_result_type(name)) }
     }
 
     pub(super) fn ack_with_result(&mut self, now: Millis, requester: Requester, settle: &wire::Settle, result: &Bytes) {
@@ -153,6 +143,8 @@ impl Shard {
         let Some((contract, version)) = chosen else {
             return if unknown == Unknown::Refuse { Err(no_result_type(name)) } else { Ok(0) };
         };
+        // A worker may be deployed before its contract. Its work is done by now, so a field that it added must not cause a dead letter.
+        let unknown = if contract.is_unknown(declared) { Unknown::Accept } else { unknown };
         // `now` is rounded up, as for a publish.
         if let Some(warning) = contract.check(version, Side::Reply, result, unknown, self.clock.wall() + 1)? {
             let session = self.sessions.get(requester.session);
