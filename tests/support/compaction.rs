@@ -14,7 +14,7 @@ const STEP: &str = "QWERQ_TEST_COMPACT_STEP";
 /// A test that calls [`killed_at`] calls this first, and returns if it says so: this process was only there to compact.
 ///
 /// Pass the broker's `compaction::compact`. It is an argument so that this crate does not depend on the broker.
-pub fn has_compacted<S, T, E: std::fmt::Debug>(compact: fn(&Path, &mut dyn FnMut(S)) -> Result<T, E>) -> bool {
+pub fn has_compacted<S, T, E: std::fmt::Debug>(compact: impl FnOnce(&Path, &mut dyn FnMut(S)) -> Result<T, E>) -> bool {
     let (Some(data_dir), Ok(step)) = (std::env::var_os(DATA_DIR), std::env::var(STEP)) else { return false };
     let mut left: u32 = step.parse().expect("a number");
     let compacted = compact(Path::new(&data_dir), &mut |_| match left.checked_sub(1) {

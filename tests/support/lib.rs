@@ -1,7 +1,12 @@
 //! Helpers shared by the workspace's tests: running the real binary as a broker or a cluster, raw protocol connections, waiting without
 //! sleeps, and finding the toolchains of other languages.
 
-#![expect(missing_docs, reason = "helpers are public only so that test crates can call them")]
+#![expect(
+    missing_docs,
+    clippy::new_without_default,
+    clippy::should_implement_trait,
+    reason = "these lints are for library APIs; the helpers are public only so that test crates can call them"
+)]
 
 pub mod broker;
 pub mod browser;

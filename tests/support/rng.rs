@@ -7,7 +7,6 @@ impl Rng {
         Rng(seed)
     }
 
-    #[expect(clippy::should_implement_trait, reason = "the sequence never ends, so there is no `None`")]
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

@@ -78,7 +78,7 @@ impl Queue {
         if delay_key.is_empty() {
             return None;
         }
-        match pending.of(self.id).filter_map(|pending| pending.delay_keys.holders.get(delay_key)).last() {
+        match pending.of(self.id).rev().find_map(|pending| pending.delay_keys.holders.get(delay_key)) {
             Some(holder) => holder.filter(|(due, _)| *due > now).map(|(_, message)| message),
             None => self.delayed.get(self.delayed.holder(delay_key, now)?),
         }

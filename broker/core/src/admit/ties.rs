@@ -36,7 +36,7 @@ impl Queue {
     /// The same as [`Queue::holder_of`] for the tie of that message. Without a holder or a tie it is the default.
     #[must_use]
     pub fn tied_holder(&self, pending: &Pending, now: Millis, delay_key: &str) -> Holder {
-        let holder = match pending.of(self.id).filter(|pending| pending.delay_keys.has(delay_key)).last() {
+        let holder = match pending.of(self.id).rfind(|pending| pending.delay_keys.has(delay_key)) {
             Some(pending) => pending.delay_keys.tied(delay_key, now),
             None if self.ties.is_empty() => None,
             None => {

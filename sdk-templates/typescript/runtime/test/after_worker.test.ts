@@ -5,7 +5,12 @@ import assert from "node:assert/strict";
 import { connectClient } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
-import { SettleSchema, SettledSchema, SubscriptionEndedSchema, UnsubscribeSchema } from "../src/wire_pb.js";
+import {
+  SettleSchema,
+  SettledSchema,
+  SubscriptionEndedSchema,
+  UnsubscribeSchema,
+} from "../src/wire_pb.js";
 import { Worker } from "../src/worker.js";
 import { Mailbox, type Peer } from "./support/broker.js";
 import { agree, bytes } from "./support/consumer.js";
@@ -20,14 +25,22 @@ test("an_idle_websocket_is_closed_after_the_worker_and_reopened_for_a_publish", 
     await peer.hello();
     return peer;
   };
-  const [client, peer] = await Promise.all([connectClient(server.address, { reconnect: { attempts: 0 } }), accept()]);
+  const [client, peer] = await Promise.all([
+    connectClient(server.address, { reconnect: { attempts: 0 } }),
+    accept(),
+  ]);
   const worker = new Worker({ client }).handle("q", () => {});
   const running = worker.run();
   const { subscription } = await agree(peer);
   await worker.ready;
 
   void worker.stop();
-  peer.send(Opcode.SubscriptionEnded, SubscriptionEndedSchema, { subscription }, (await peer.expect(Opcode.Unsubscribe, UnsubscribeSchema)).id);
+  peer.send(
+    Opcode.SubscriptionEnded,
+    SubscriptionEndedSchema,
+    { subscription },
+    (await peer.expect(Opcode.Unsubscribe, UnsubscribeSchema)).id,
+  );
   peer.send(Opcode.Settled, SettledSchema, {}, (await peer.expect(Opcode.Ack, SettleSchema)).id);
   await running;
   await patiently("the idle socket is closed", peer.ended);
@@ -44,7 +57,10 @@ test("an_idle_websocket_is_closed_after_the_worker_and_reopened_for_a_publish", 
 
 for (const isWorkerClient of [true, false]) {
   test(`a_loop_${isWorkerClient ? "ends_with" : "outlives"}_the_last_worker_if_the_option_worker_is_${isWorkerClient}`, async (t) => {
-    const client = await connectClient("test", { dial: new TestBroker().dial, worker: isWorkerClient });
+    const client = await connectClient("test", {
+      dial: new TestBroker().dial,
+      worker: isWorkerClient,
+    });
     t.after(() => client.close());
     const events = new Mailbox<string>();
     const loop = client.consume("audit").forEach(() => events.put("handled"));

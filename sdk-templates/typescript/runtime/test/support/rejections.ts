@@ -3,7 +3,10 @@
 import type { TestContext } from "node:test";
 
 /** Replaces the listeners for `unhandledRejection` until the test ends. */
-export function setRejectionListeners(t: TestContext, listeners: NodeJS.UnhandledRejectionListener[]): void {
+export function setRejectionListeners(
+  t: TestContext,
+  listeners: NodeJS.UnhandledRejectionListener[],
+): void {
   const original = process.listeners("unhandledRejection");
   replace(listeners);
   t.after(() => replace(original));
