@@ -1,6 +1,6 @@
 //! QWER-Q, the one binary: the broker, and everything that an operator or a shell script does with one.
 //!
-//! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is `commands/publish.rs`.
+//! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is `commands/publish/mod.rs`.
 //! - `common/` is the crate `qwerq-cli`, which has what the commands share: input, output, connections and failures.
 //! - `bench/`, `demo/` and `outbox/` are the crates of those three commands.
 //!

@@ -2,7 +2,7 @@
 //!
 //! The thread works in turns: take what has arrived, admit it into a batch, commit the batch with one sync, apply it, answer, deliver.
 //! While it waits for the disk, connections collect the next batch; that is the whole of group commit. If a batch is large or the disk is slow, the
-//! turn does not wait for the commit (`commit/pipeline.rs`). Nothing leaves the shard before the commit of what it depends on. It
+//! turn does not wait for the commit (`commit/pipeline/mod.rs`). Nothing leaves the shard before the commit of what it depends on. It
 //! never waits for a socket: frames go into outboxes.
 //!
 //! Read on in `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A command that cannot run yet waits in

@@ -1,7 +1,7 @@
 //! Which segments of its journal a node may reuse: those that Raft has purged and a checkpoint covers, unless large messages stay in them.
 //!
 //! A snapshot may read such messages after a later checkpoint has removed them. So it pins the checkpoint that was the last one when it
-//! began, and the oldest pinned checkpoint decides. `log.rs` reuses the segments, and `store/pinned.rs` decides which messages stay.
+//! began, and the oldest pinned checkpoint decides. `log.rs` reuses the segments, and `store/pinned/mod.rs` decides which messages stay.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,6 +1,6 @@
 //! The in-memory index of a queue's messages: size, time and properties, in chunks of 1,024 sequences. Payloads are in the store.
 //!
-//! A plain backlog takes 1 to 8 bytes a message. `messages/chunk.rs` has the columns.
+//! A plain backlog takes 1 to 8 bytes a message. `messages/chunk/mod.rs` has the columns.
 
 mod chunk;
 

@@ -1,7 +1,7 @@
 //! `qwerq.lock` and its descriptor file, as macros see them: the contracts that a crate is held to at compile time.
 //!
 //! Found from CARGO_MANIFEST_DIR upwards, or where `schema = ".."` says. No network and no .proto compiler; the reader is our own, because
-//! everybody who uses a macro compiles it. Who writes these files: `codegen/src/lock.rs`; why so: docs/adr/0012. Read on in
+//! everybody who uses a macro compiles it. Who writes these files: `codegen/src/lock/mod.rs`; why so: docs/adr/0012. Read on in
 //! [`schema`] for what a contract says of its types.
 
 mod descriptor;
