@@ -1,7 +1,7 @@
 //! QWER-Q, the one binary: the broker, and everything that an operator or a shell script does with one.
 //!
 //! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is `commands/publish/mod.rs`.
-//! - `common/` is the crate `qwerq-cli`, which has what the commands share: input, output, connections and failures.
+//! - `common/` is the crate `qwerq-cli-support`, which has what the commands share: input, output, connections and failures.
 //! - `bench/`, `demo/` and `outbox/` are the crates of those three commands.
 //!
 //! [`run`] parses, runs one command, and turns its end into an exit code. `main.rs` only calls it: a library is compiled beside the
@@ -15,7 +15,7 @@ mod commands;
 use std::process::ExitCode;
 
 use clap::FromArgMatches;
-use qwerq_cli::{broker, failure, input, output};
+use qwerq_cli_support::{broker, failure, input, output};
 
 use broker::suggestion;
 use commands::{Arguments, command_line};

@@ -11,7 +11,7 @@ services:
     volumes:
       - ./tables.sql:/docker-entrypoint-initdb.d/1-shop.sql:ro
       # This is what `qwer-q outbox sql` prints. Make it one of your own migrations.
-      - ../../src/outbox/tables.sql:/docker-entrypoint-initdb.d/2-outbox.sql:ro
+      - ../../cli/outbox/src/tables.sql:/docker-entrypoint-initdb.d/2-outbox.sql:ro
       - postgres-data:/var/lib/postgresql/data
     healthcheck:
       # It listens on TCP only after the scripts above have run.

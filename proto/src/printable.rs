@@ -1,6 +1,6 @@
 //! Text from outside in a form that people can be shown: no character of it moves a cursor, ends a line or reorders what follows.
 //!
-//! It does not know where the text goes. The command line and the broker's log pass everything through it (`src/common/output/`). Whoever joins
+//! It does not know where the text goes. The command line and the broker's log pass everything through it (`cli/support/src/output/`). Whoever joins
 //! lines into one text passes each line through it first, because afterwards nobody can tell whose line ends they are.
 
 use std::borrow::Cow;

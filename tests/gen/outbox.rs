@@ -70,7 +70,7 @@ fn a_python_folder_of_messages_keeps_the_name_outbox() {
 #[test]
 fn all_clients_have_the_statement_of_the_relays_crate() {
     let read = |path: &str| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("it is in the repository");
-    let statement = format!("\"{}\"", read("src/outbox/insert.sql").trim());
+    let statement = format!("\"{}\"", read("cli/outbox/src/insert.sql").trim());
     for file in
         ["go/runtime/outbox.go", "python/runtime/qwerq/outbox.py", "rust/runtime/src/outbox.rs", "typescript/runtime/src/queue_outbox.ts"]
     {

@@ -90,7 +90,7 @@ pub(crate) const AREAS: &[Area] = &[
         needs: &[GO, PYTHON, WEB_SERVERS, TYPESCRIPT, DRIVERS],
         ..NOTHING
     },
-    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli", "qwerq-demo", "qwerq-outbox"], ..NOTHING },
+    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli-support", "qwerq-demo", "qwerq-outbox"], ..NOTHING },
     Area {
         name: "http",
         crates: &["qwerq-dashboard", "qwerq-http", "qwerq-json", "qwerq-web"],

@@ -34,7 +34,7 @@ use crate::input::interruption::Interruption;
 use crate::input::setting::Setting;
 use crate::output::{self, log::Log};
 use proto_compiler::ProtoCompiler;
-use qwerq_cli::server::{Server, UNOPTIMISED_WARNING, chain, ready_line};
+use qwerq_cli_support::server::{Server, UNOPTIMISED_WARNING, chain, ready_line};
 use settings::{BROKER_SETTINGS, DurabilityMode, Settings, queue_default_settings};
 use sources::Sources;
 

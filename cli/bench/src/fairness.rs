@@ -1,0 +1,72 @@
+//! Fair turns: how long the messages of one lane wait while another lane has a large backlog and keeps all workers busy.
+//!
+//! The workers are those of the Rust client, with no option set. `lanes.rs` makes the backlog.
+
+use std::time::{Duration, Instant};
+
+use qwerq::{App, Ctx, Raw, State};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{interval, sleep, timeout};
+
+use crate::lanes::{self, Layout, QUEUE};
+use crate::latency::Latency;
+use crate::load::Sample;
+use crate::process::Launch;
+use crate::target::Target;
+use qwerq_cli_support::failure::Failure;
+
+/// Each has a connection of its own.
+const WORKERS: usize = 4;
+
+/// How long a worker takes for a message.
+const WORK: Duration = Duration::from_millis(50);
+
+/// The lane that publishes once a second.
+const SMALL_LANE: &str = "small";
+
+/// How long the bench waits for a delivery.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Where workers say that they begin with a message, and whether it is one of [`SMALL_LANE`].
+type Begins = mpsc::UnboundedSender<(Instant, bool)>;
+
+#[qwerq::consumer("qwerq-bench-lanes")]
+async fn work(_message: Raw, ctx: Ctx, State(begins): State<Begins>) -> Result<(), qwerq::Failure> {
+    // The bench may have ended.
+    let _ = begins.send((Instant::now(), ctx.lane() == Some(SMALL_LANE)));
+    sleep(WORK).await;
+    Ok(())
+}
+
+/// The times from the publish to the start of its handler, for so many messages beside a backlog.
+pub(crate) async fn run(launch: &Launch, sample: &Sample, backlog: u64, messages: u64) -> Result<Latency, Failure> {
+    let broker = lanes::filled(launch, sample, Layout::Sorted(backlog), backlog).await?;
+    sleep(lanes::UNTIL_STORED).await;
+    let target = Target::of(&broker);
+    let (begins, mut begun): (Begins, _) = mpsc::unbounded_channel();
+    let mut workers = JoinSet::new();
+    for _ in 0..WORKERS {
+        workers.spawn(App::new(target.connect(1).await?).state(begins.clone()).worker(work).run_until(std::future::pending()));
+    }
+    let mut next_of = async |small_lane: bool| loop {
+        match timeout(PATIENCE, begun.recv()).await {
+            Ok(Some((at, is_small))) if is_small == small_lane => return Ok(at),
+            Ok(Some(_)) => {}
+            _ => return Err(Failure::failed("the workers have got no message for a minute")),
+        }
+    };
+    next_of(false).await?;
+    let publisher = target.connect(1).await?.publisher(QUEUE);
+    let (mut seconds, mut waits) = (interval(Duration::from_secs(1)), Latency::new());
+    for _ in 0..messages {
+        seconds.tick().await;
+        let published = Instant::now();
+        publisher.submit_many([sample.message().lane(SMALL_LANE)]).await.await.into_iter().try_for_each(|result| result.map(drop))?;
+        let begins = timeout(PATIENCE, next_of(true))
+            .await
+            .map_err(|_| Failure::failed("a message of the small lane has waited for a minute"))??;
+        waits.record(begins.saturating_duration_since(published));
+    }
+    Ok(waits)
+}

@@ -1,0 +1,74 @@
+//! The broker under test inside this process, on a disk whose syncs take longer: `serve` has no switch for that.
+//!
+//! It has a runtime of its own on the broker's core. When the value goes it is stopped, and its directory is removed.
+
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+
+use qwerq_broker::front_end::{FrontEnd, HTTP};
+use qwerq_broker::{Addresses, Config, ServeError};
+use tokio::sync::oneshot;
+
+use crate::process::Launch;
+use qwerq_cli_support::failure::Failure;
+
+/// A running broker.
+pub(crate) struct InsideBroker {
+    addresses: Addresses,
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<Result<(), Failure>>>,
+    _data: tempfile::TempDir,
+}
+
+impl InsideBroker {
+    /// Starts a broker on an empty directory and waits until it is ready.
+    pub(crate) fn start(launch: &Launch) -> Result<InsideBroker, Failure> {
+        let data = launch.data_directory()?;
+        let data_dir = data.path().display().to_string();
+        let flags = [("durability", &*launch.durability), ("port", "0"), ("metrics-port", "0"), ("data-dir", &data_dir)];
+        let config = Config { sync_delay: launch.disk_delay, ..(launch.server.config)(&flags)? };
+        let front_ends = (launch.server.front_ends)(&config);
+        let (ready, is_ready) = mpsc::channel();
+        let (stop, stopped) = oneshot::channel();
+        let thread = launch.cores.on_the_brokers(|| std::thread::spawn(move || run(config, front_ends, ready, stopped)));
+        match is_ready.recv() {
+            Ok(addresses) => Ok(InsideBroker { addresses, stop: Some(stop), thread: Some(thread), _data: data }),
+            Err(mpsc::RecvError) => Err(match thread.join() {
+                Ok(Err(failure)) => failure,
+                _ => Failure::failed("the broker ended before it was ready"),
+            }),
+        }
+    }
+
+    /// `127.0.0.1:port` of the protocol.
+    pub(crate) fn address(&self) -> String {
+        self.addresses.broker.to_string()
+    }
+
+    /// `127.0.0.1:port` of HTTP.
+    pub(crate) fn http_address(&self) -> String {
+        self.addresses.front_end(HTTP).expect("every broker serves HTTP").to_string()
+    }
+}
+
+fn run(config: Config, front_ends: Vec<FrontEnd>, ready: mpsc::Sender<Addresses>, stopped: oneshot::Receiver<()>) -> Result<(), Failure> {
+    let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("the broker does not run: {error}"));
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| failed(&error))?;
+    let on_ready = move |addresses| {
+        // Whoever waited for it may have given up.
+        let _ = ready.send(addresses);
+    };
+    // A sender that has gone says stop as well.
+    let stop = async { drop(stopped.await) };
+    let served: Result<(), ServeError> = runtime.block_on(qwerq_broker::serve(config, front_ends, on_ready, stop));
+    runtime.shutdown_background();
+    served.map_err(|error| failed(&error))
+}
+
+impl Drop for InsideBroker {
+    fn drop(&mut self) {
+        drop(self.stop.take());
+        // What it measured is known; how it ended changes nothing.
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}

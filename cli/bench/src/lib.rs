@@ -1,0 +1,331 @@
+//! `qwer-q bench`: a broker beside the machine that it runs on.
+//!
+//! This file has the flags and the order of things. What the machine can do is in `machine.rs`, what is measured in `scenario.rs`, how
+//! it is reported in `figure.rs`, what is demanded in `bound.rs`. It measures what users get: through the crate `qwerq`.
+
+// `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod bare_log;
+mod bound;
+mod call;
+mod cluster;
+mod compare;
+mod contracts;
+mod cores;
+mod fairness;
+mod figure;
+mod holding;
+mod inside;
+mod lanes;
+mod latency;
+mod load;
+mod machine;
+mod memory;
+mod monitoring;
+mod outage;
+mod pairs;
+mod process;
+mod publish;
+mod records;
+mod round_trip;
+mod scenario;
+mod single;
+mod sqs;
+mod stalls;
+mod target;
+mod tls;
+
+use std::io;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{ArgAction, Args, ValueEnum};
+use indicatif::ProgressBar;
+use qwerq_proto::duration;
+use qwerq_proto::secret::Secret;
+
+use qwerq_cli_support::broker;
+use qwerq_cli_support::failure::Failure;
+use qwerq_cli_support::input::interruption::interruption;
+use qwerq_cli_support::input::{setting, text};
+use qwerq_cli_support::output::{self, Output, progress};
+use qwerq_cli_support::server::{Server, UNOPTIMISED_WARNING};
+
+use bound::Bounds;
+use cores::Cores;
+use figure::Figures;
+use load::{Load, Sample, Until};
+use process::Launch;
+use scenario::{Bench, Scenario};
+use target::Target;
+
+/// How long each of the machine's own figures is measured.
+const MACHINE_TIME: Duration = Duration::from_millis(400);
+
+/// What `--help` says below the flags.
+pub const EXAMPLES: &str = "\
+Without --broker the command starts a broker of the same binary on a temporary directory. The broker runs on one core, the bench on another.
+Every figure is compared with the machine's own: appends with fdatasync, and a TCP ping-pong.
+
+Examples:
+  qwer-q bench
+  qwer-q bench --scenario publish --window 256 --payload-bytes 1024
+  qwer-q bench --scenario publish --rate 20000 --duration 60s
+  qwer-q bench --scenario publish --scenario round-trip --disk-delay 4ms
+  qwer-q bench --json --check docs/bench-check.toml
+  qwer-q bench --scenario publish --compare ./qwer-q.old";
+
+/// The flags of the command.
+#[derive(Debug, Args)]
+pub struct BenchArgs {
+    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, records and find]
+    #[arg(long, value_enum)]
+    scenario: Vec<Scenario>,
+    /// Bytes of a message's payload
+    #[arg(long, value_name = "N", default_value_t = 256, value_parser = setting::count::<usize>)]
+    payload_bytes: usize,
+    /// Publishes in flight per connection
+    #[arg(long, value_name = "N", default_value_t = 1_024, value_parser = setting::count::<usize>)]
+    window: usize,
+    /// Number of connections that publish, and of those that consume
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = setting::count::<usize>)]
+    connections: usize,
+    /// Number of queues that the connections use
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = setting::count::<usize>)]
+    queues: usize,
+    /// Consumer groups that each get every message
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = setting::count::<usize>)]
+    groups: usize,
+    /// Number of different ordering keys; 0 is none
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    keys: usize,
+    /// Messages per second; latency counts from the time at which each was due [default: as fast as possible]
+    #[arg(long, value_name = "N", value_parser = setting::count::<u32>)]
+    rate: Option<u32>,
+    /// How long each scenario sends
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration::parse)]
+    duration: Duration,
+    /// Send this number of messages instead of sending for a time. For stalls, fairness, lanes and memory: the backlog, for find: the records; everything else is in proportion
+    #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = setting::count::<u64>)]
+    messages: Option<u64>,
+    /// Only with a contract
+    #[arg(long, action = ArgAction::SetTrue, conflicts_with = "no_contract")]
+    contract: bool,
+    /// Only without a contract
+    #[arg(long, action = ArgAction::SetTrue)]
+    no_contract: bool,
+    /// Durability of the broker that the bench starts
+    #[arg(long, value_name = "MODE", default_value = "fsync", value_parser = ["fsync", "interval", "none"])]
+    durability: String,
+    /// Make each sync this much longer, as on a slower disk; the broker then runs inside this process
+    #[arg(long, value_name = "DURATION", default_value = "0", hide_default_value = true, value_parser = duration::parse)]
+    #[arg(conflicts_with_all = ["broker", "compare"])]
+    disk_delay: Duration,
+    /// Folder for data directories, on the disk that you want to measure [default: the system's folder for temporary files]
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Print one JSON object per figure and line
+    #[arg(long)]
+    json: bool,
+    /// File of bounds; if a figure is out of bounds, the command names it and the exit code is 1
+    #[arg(long, value_name = "FILE")]
+    check: Option<PathBuf>,
+    /// Compare with an older binary; the two run alternately
+    #[arg(long, value_name = "BINARY", conflicts_with = "broker")]
+    compare: Option<PathBuf>,
+    /// How often --compare runs each binary [default: 11; for memory and stalls 3]
+    #[arg(long, value_name = "N", requires = "compare", value_parser = setting::count::<usize>)]
+    pairs: Option<usize>,
+    /// Measure this running broker instead of starting one
+    #[arg(short, long, value_name = "HOST:PORT")]
+    broker: Option<String>,
+    /// Token of that broker
+    #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
+    auth_token: Option<Secret>,
+    /// PEM file with the only authority that is trusted to sign that broker's certificate, instead of the system's [env: QWERQ_TLS_CA]
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+}
+
+/// Measures the scenarios, and prints the figures.
+///
+/// # Errors
+/// A scenario cannot run, or a figure is out of the bounds of `--check`.
+pub fn run(args: BenchArgs, server: Server) -> Result<(), Failure> {
+    let bounds = args.check.as_deref().map(Bounds::read).transpose()?;
+    let bench = prepare(&args, server)?;
+    let mut figures = Figures::default();
+    measure(&args, &bench, &mut figures)?;
+    report(&args, &figures)?;
+    match bounds {
+        Some(bounds) => check(&bounds, &figures, args.scenario.is_empty()),
+        None => Ok(()),
+    }
+}
+
+fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
+    if let Some(scenario) = args.scenario.iter().find(|scenario| !args.disk_delay.is_zero() && scenario.needs_a_process()) {
+        let text = format!("--disk-delay does not measure {}: its broker must be a process of its own", name(*scenario));
+        return Err(Failure::usage(text));
+    }
+    // Scripts that ask for JSON may treat any output on stderr as a problem.
+    let is_scripted = args.json && !std::io::stderr().is_terminal();
+    if !is_scripted && let Some(warning) = UNOPTIMISED_WARNING {
+        output::note(warning);
+    }
+    let cores = Cores::available();
+    if cores == Cores::Shared {
+        output::note("only one core: broker and bench share it, so the figures are low");
+    }
+    let directory = args.dir.clone().unwrap_or_else(std::env::temp_dir);
+    warn_if_in_memory(&directory);
+    let binary = std::env::current_exe().map_err(|error| Failure::failed(format!("cannot find this binary: {error}")))?;
+    let until = match args.messages {
+        Some(messages) => Until::Messages(messages),
+        None => Until::Elapsed(args.duration),
+    };
+    Ok(Bench {
+        launch: Launch { binary, server, cores, directory, durability: args.durability.clone(), disk_delay: args.disk_delay },
+        given: args.broker.clone().map(|address| Target {
+            address,
+            http_address: None,
+            token: args.auth_token.as_ref().map(|token| text::token(token.expose()).into()),
+            tls_ca: args.tls_ca.clone(),
+        }),
+        load: Load {
+            payload_bytes: args.payload_bytes,
+            window: args.window,
+            connections: args.connections,
+            queues: args.queues,
+            groups: args.groups,
+            keys: args.keys,
+            rate: args.rate.map(f64::from),
+            until,
+            keeps_records: false,
+        },
+        sample: Sample::new(args.payload_bytes)?,
+        contracts: match (args.contract, args.no_contract) {
+            (true, _) => vec![true],
+            (_, true) => vec![false],
+            _ => vec![true, false],
+        },
+    })
+}
+
+/// The machine is measured before each scenario and after the last, since others may use it too; its medians count.
+fn measure(args: &BenchArgs, bench: &Bench, figures: &mut Figures) -> Result<(), Failure> {
+    let progress = progress::spinner("{spinner} measuring {msg} ({elapsed})");
+    bench.launch.cores.take_the_benchs();
+    let mut probe =
+        machine::Probe::new(&bench.launch.directory, bench.load.payload_bytes, bench.launch.disk_delay).map_err(machine_failure)?;
+    broker::block_on(async {
+        // A scenario that is dropped ends its broker and removes its directory.
+        tokio::select! {
+            outcome = measure_all(args, bench, &mut probe, &progress, figures) => outcome,
+            () = interruption() => Err(Failure::failed("interrupted")),
+        }
+    })?;
+    progress.finish_and_clear();
+    Ok(())
+}
+
+async fn measure_all(
+    args: &BenchArgs,
+    bench: &Bench,
+    probe: &mut machine::Probe,
+    progress: &ProgressBar,
+    figures: &mut Figures,
+) -> Result<(), Failure> {
+    for scenario in scenarios(args) {
+        progress.set_message("the machine itself");
+        measure_machine(probe, bench, figures).map_err(machine_failure)?;
+        if matches!(scenario, Scenario::Publish | Scenario::Latency) {
+            measure_machine_at_rate(probe, bench, figures).map_err(machine_failure)?;
+        }
+        progress.set_message(name(scenario));
+        match &args.compare {
+            Some(old) => compare::run(bench, scenario, old, args.pairs, figures).await?,
+            None => bench.run(scenario, figures).await?,
+        }
+    }
+    progress.set_message("the machine itself");
+    measure_machine(probe, bench, figures).map_err(machine_failure)
+}
+
+/// What was asked for; a broker that runs already cannot be killed, its memory is not ours to read, where its HTTP is is not known,
+/// thousands of queues are not ours to make, and a cluster is started for itself.
+fn scenarios(args: &BenchArgs) -> Vec<Scenario> {
+    let all = match args.compare {
+        Some(_) => vec![Scenario::Publish],
+        None => Scenario::value_variants().iter().copied().filter(|scenario| !scenario.is_special()).collect(),
+    };
+    let chosen = if args.scenario.is_empty() { all } else { args.scenario.clone() };
+    let is_process = args.broker.is_none() && args.disk_delay.is_zero();
+    chosen.into_iter().filter(|scenario| is_process || !scenario.needs_a_process()).collect()
+}
+
+fn measure_machine(probe: &mut machine::Probe, bench: &Bench, figures: &mut Figures) -> io::Result<()> {
+    for batch in machine::BATCHES {
+        // Where the broker's journal writes from: cores differ in how soon they hear of the disk.
+        let appends = bench.launch.cores.on_the_brokers(|| probe.appends(batch, MACHINE_TIME))?;
+        let name = format!("machine.append_{}", appends.batch);
+        figures.add(format!("{name}.per_s"), appends.per_second, "msg/s");
+        figures.add(format!("{name}.p50_us"), appends.latency.p50_us(), "us");
+    }
+    let ping_pong = machine::ping_pong(bench.launch.cores, bench.load.payload_bytes, MACHINE_TIME)?;
+    figures.add("machine.ping_pong.p50_us", ping_pong.p50_us(), "us");
+    Ok(())
+}
+
+/// With `--rate`: what a broker could reach that only writes and syncs.
+fn measure_machine_at_rate(probe: &mut machine::Probe, bench: &Bench, figures: &mut Figures) -> io::Result<()> {
+    if bench.load.rate.is_some() {
+        let pace = Load { connections: 1, ..bench.load.clone() }.pace();
+        let latency = bench.launch.cores.on_the_brokers(|| probe.appends_when_due(pace))?;
+        scenario::add_latency(figures, machine::AT_RATE, &latency, &[]);
+    }
+    Ok(())
+}
+
+fn machine_failure(error: io::Error) -> Failure {
+    Failure::failed(format!("cannot measure the machine: {error}"))
+}
+
+fn report(args: &BenchArgs, figures: &Figures) -> Result<(), Failure> {
+    let mut output = Output::stdout();
+    match args.json {
+        true => figures.print_json(&mut output)?,
+        false => figures.print_table(&mut output)?,
+    }
+    output.flush()
+}
+
+/// The verdicts go to stderr, so that stdout stays figures alone.
+fn check(bounds: &Bounds, figures: &Figures, all_measured: bool) -> Result<(), Failure> {
+    let (sentences, hold) = bounds.check(figures, all_measured);
+    for sentence in sentences {
+        output::note(sentence);
+    }
+    if hold { Ok(()) } else { Err(Failure::failed("a bound is broken")) }
+}
+
+fn name(scenario: Scenario) -> String {
+    scenario.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+/// A sync to a file system in memory costs nothing, and so measures nothing.
+#[cfg(target_os = "linux")]
+fn warn_if_in_memory(directory: &Path) {
+    const TMPFS_MAGIC: i64 = 0x0102_1994;
+    let in_memory = rustix::fs::statfs(directory).is_ok_and(|status| status.f_type == TMPFS_MAGIC);
+    if in_memory {
+        let shown = directory.display();
+        output::note(format!("{shown} is in memory: syncs cost nothing there; name a disk by --dir"));
+    }
+}
+
+/// Other systems have no such file system by default.
+#[cfg(not(target_os = "linux"))]
+fn warn_if_in_memory(_: &Path) {}

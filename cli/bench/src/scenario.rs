@@ -1,0 +1,495 @@
+//! The scenarios by name, and the figures that each one gives.
+//!
+//! Each runs on a broker of its own, unless `--broker` names one; the measuring is in the scenario's file.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+
+use crate::figure::Figures;
+use crate::inside::InsideBroker;
+use crate::latency::Latency;
+use crate::load::{Load, Sample, Until};
+use crate::machine::{BATCHES, Probe};
+use crate::monitoring::{Eye, Watcher};
+use crate::process::{BrokerProcess, Launch};
+use crate::stalls::{self, Sizes};
+use crate::target::Target;
+use crate::{MACHINE_TIME, machine_failure};
+use crate::{
+    bare_log, call, cluster, contracts, fairness, holding, lanes, machine, memory, monitoring, outage, pairs, publish, round_trip, single,
+};
+use qwerq_cli_support::failure::Failure;
+
+/// What `--scenario` names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Scenario {
+    /// Publish within the window
+    Publish,
+    /// Publish, deliver, acknowledge each message
+    RoundTrip,
+    /// The same with ten consumer groups that each get every message
+    Groups,
+    /// The same with 100,000 different ordering keys
+    Keys,
+    /// A backlog of which every message was nacked four times, drained beside one without
+    Outage,
+    /// How long one lane's messages wait while another lane has 900,000 and all workers are busy
+    Fairness,
+    /// A backlog in 10,000 lanes beside one without; memory and restart with 100,000 lanes
+    Lanes,
+    /// One message in flight, publish to deliver
+    Latency,
+    /// Request and reply, nothing stored
+    Call,
+    /// Throughput with a contract against without, in alternating pairs
+    Validation,
+    /// Throughput with five enforced value rules against the same contract without rules, in alternating pairs
+    Rules,
+    /// Memory, disk and restart with messages queued; memory of queues and clients
+    Memory,
+    /// Throughput while metrics and events are watched, or a dashboard is open, and a scrape of 20,000 queues
+    Monitoring,
+    /// Registering and checking a large contract beside its compiler, and 10,000 small ones
+    Contracts,
+    /// Three nodes on this machine beside a broker alone, and the gap when the leader is killed
+    Cluster,
+    /// TLS beside plain connections, and how long a publish waits while 1,000 clients a second connect
+    Tls,
+    /// Send, receive and delete in batches of ten by the SQS port, beside the same by REST
+    Sqs,
+    /// A log over TCP that appends and syncs messages and does nothing else
+    BareLog,
+    /// Publish messages of 16 B to 64 KiB, beside what the disk takes
+    Sizes,
+    /// How long a publish waits while others disconnect, list, delete and so on, with 5 million messages and 100,000 queues
+    Stalls,
+    /// Round trips with records of finished messages against those without, in alternating pairs
+    Records,
+    /// How long find takes among 5 million records, and the memory of a record
+    Find,
+}
+
+impl Scenario {
+    /// Whether it is left out unless it is named.
+    pub(crate) fn is_special(self) -> bool {
+        matches!(self, Scenario::BareLog | Scenario::Sizes | Scenario::Stalls | Scenario::Records | Scenario::Find)
+    }
+
+    /// Whether it kills its broker, reads its memory or starts several: that takes a process that the bench has started.
+    pub(crate) fn needs_a_process(self) -> bool {
+        matches!(
+            self,
+            Scenario::Fairness
+                | Scenario::Lanes
+                | Scenario::Memory
+                | Scenario::Monitoring
+                | Scenario::Contracts
+                | Scenario::Cluster
+                | Scenario::Tls
+                | Scenario::Sqs
+                | Scenario::Stalls
+                | Scenario::Find
+        )
+    }
+
+    /// The load that the flags ask for, with what makes this scenario special.
+    pub(crate) fn load(self, given: &Load) -> Load {
+        match self {
+            Scenario::Groups => Load { groups: GROUPS, ..given.clone() },
+            Scenario::Keys => Load { keys: KEYS, ..given.clone() },
+            _ => given.clone(),
+        }
+    }
+}
+
+/// Messages that the scenarios `memory` and `lanes` queue.
+const QUEUED_MESSAGES: u64 = 1_000_000;
+
+/// Messages of the large lane of the scenario `fairness`.
+const LARGE_LANE: u64 = 900_000;
+
+/// Messages of its small lane at least, one in each second.
+const SMALL_LANE: u64 = 30;
+
+/// How often the scenario `lanes` works off each backlog.
+const LANE_ROUNDS: usize = 3;
+
+/// Consumer groups of the scenario `groups`.
+const GROUPS: usize = 10;
+
+/// Ordering keys of the scenario `keys`.
+const KEYS: usize = 100_000;
+
+/// Bytes of the payloads of the scenario `sizes`.
+const SIZES: [usize; 6] = [16, 256, 1 << 10, 4 << 10, 16 << 10, 64 << 10];
+
+/// The figure of the bare log that others stand beside.
+const BARE_LOG: &str = "bare_log.per_s";
+
+/// The figure that the latency of a synced message stands beside.
+const ONE_APPEND: &str = "machine.append_1.p50_us";
+
+/// What all scenarios need to run.
+pub(crate) struct Bench {
+    pub(crate) launch: Launch,
+    /// A broker that `--broker` named; the bench starts its own otherwise.
+    pub(crate) given: Option<Target>,
+    pub(crate) load: Load,
+    pub(crate) sample: Sample,
+    /// With a contract, without one, or both.
+    pub(crate) contracts: Vec<bool>,
+}
+
+/// A broker for one scenario; it ends with the value if the bench started it.
+pub(crate) struct Running {
+    pub(crate) target: Target,
+    _host: Option<Host>,
+}
+
+/// What runs a broker that the bench has started.
+#[expect(dead_code, reason = "the values are kept for what happens when they go")]
+enum Host {
+    Process(BrokerProcess),
+    Inside(InsideBroker),
+}
+
+impl Bench {
+    /// Runs one scenario and adds its figures.
+    pub(crate) async fn run(&self, scenario: Scenario, figures: &mut Figures) -> Result<(), Failure> {
+        match scenario {
+            Scenario::Publish => self.publish(figures).await,
+            Scenario::RoundTrip => self.round_trip(figures).await,
+            Scenario::Groups => self.round_trip_of("groups", &scenario.load(&self.load), figures).await,
+            Scenario::Keys => self.round_trip_of("keys", &scenario.load(&self.load), figures).await,
+            Scenario::Outage => self.outage(figures).await,
+            Scenario::Fairness => self.fairness(figures).await,
+            Scenario::Lanes => self.lanes(figures).await,
+            Scenario::Latency => self.latency(figures).await,
+            Scenario::Call => self.call(figures).await,
+            Scenario::Validation => self.validation(figures).await,
+            Scenario::Rules => self.rules(figures).await,
+            Scenario::Memory => self.memory(figures).await,
+            Scenario::Monitoring => self.monitoring(figures).await,
+            Scenario::Contracts => self.contracts_of_a_broker(figures).await,
+            Scenario::Cluster => self.cluster(figures).await,
+            Scenario::Tls => self.tls(figures).await,
+            Scenario::Sqs => self.sqs(figures).await,
+            Scenario::BareLog => self.bare_log(figures),
+            Scenario::Sizes => self.sizes(figures).await,
+            Scenario::Stalls => self.stalls(figures).await,
+            Scenario::Records => self.records(figures).await,
+            Scenario::Find => self.find(figures).await,
+        }
+    }
+
+    /// The named broker, or a new one with that durability.
+    pub(crate) async fn broker(&self, durability: &str) -> Result<Running, Failure> {
+        if let Some(target) = &self.given {
+            return Ok(Running { target: target.clone(), _host: None });
+        }
+        self.broker_of(&Launch { durability: durability.to_owned(), ..self.launch.clone() }).await
+    }
+
+    /// A new broker, warmed up.
+    pub(crate) async fn broker_of(&self, launch: &Launch) -> Result<Running, Failure> {
+        let (address, http_address, host) = if launch.disk_delay.is_zero() {
+            let process = BrokerProcess::start(launch)?;
+            (process.address(), process.http_address(), Host::Process(process))
+        } else {
+            let inside = InsideBroker::start(launch)?;
+            (inside.address(), inside.http_address(), Host::Inside(inside))
+        };
+        let target = Target { address, http_address: Some(http_address), token: None, tls_ca: None };
+        publish::warm_up(&target, &self.load, &self.sample).await?;
+        Ok(Running { target, _host: Some(host) })
+    }
+
+    async fn publish(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let machine = self.machine_figure();
+        for contract in &self.contracts {
+            let broker = self.broker(&self.launch.durability).await?;
+            let run = publish::run(&broker.target, &self.load, &self.sample, *contract).await?;
+            let name = format!("publish.{}", contract_word(*contract));
+            figures.add_beside(format!("{name}.per_s"), run.per_second(), "msg/s", &[&machine, BARE_LOG]);
+            if let Some(mean) = run.mean_batch {
+                figures.add(format!("{name}.mean_batch"), mean, "msg");
+            }
+            if self.load.rate.is_some() {
+                add_latency(figures, &name, &run.latency, &[ONE_APPEND]);
+                figures.add(format!("{name}.max_us"), run.latency.max_us(), "us");
+            }
+        }
+        Ok(())
+    }
+
+    async fn round_trip(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let machine = self.machine_figure();
+        for contract in &self.contracts {
+            let broker = self.broker(&self.launch.durability).await?;
+            let run = round_trip::run(&broker.target, &self.load, &self.sample, *contract).await?;
+            let word = contract_word(*contract);
+            let publish = format!("publish.{word}.per_s");
+            let name = format!("round_trip.{word}.per_s");
+            figures.add_beside(name, run.per_second(), "msg/s", &[&machine, &publish, BARE_LOG]);
+        }
+        Ok(())
+    }
+
+    /// Round trips of a queue of a special kind, with a contract unless there is to be none.
+    async fn round_trip_of(&self, name: &str, load: &Load, figures: &mut Figures) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        let broker = self.broker(&self.launch.durability).await?;
+        let run = round_trip::run(&broker.target, load, &self.sample, contract).await?;
+        let word = contract_word(contract);
+        figures.add_beside(format!("{name}.{word}.per_s"), run.per_second(), "msg/s", &[&format!("round_trip.{word}.per_s")]);
+        Ok(())
+    }
+
+    async fn outage(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        let broker = self.broker(&self.launch.durability).await?;
+        let run = outage::run(&broker.target, &self.load, &self.sample, contract).await?;
+        figures.add("outage.drain.per_s", run.per_second(), "msg/s");
+        figures.add("outage.drain_over_fresh", run.ratio(), "x");
+        Ok(())
+    }
+
+    async fn fairness(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let (backlog, messages) = match self.load.until {
+            Until::Elapsed(time) => (LARGE_LANE, SMALL_LANE.max(time.as_secs())),
+            Until::Messages(backlog) => (backlog, (backlog * SMALL_LANE).div_ceil(LARGE_LANE)),
+        };
+        let waits = fairness::run(&self.launch, &self.sample, backlog, messages).await?;
+        figures.add("fairness.wait.p50_ms", waits.p50_us() / 1e3, "ms");
+        figures.add("fairness.wait.p99_ms", waits.percentile_us(99.0) / 1e3, "ms");
+        figures.add("fairness.wait.messages", waits.count() as f64, "msg");
+        Ok(())
+    }
+
+    async fn lanes(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let (messages, rounds) = match self.load.until {
+            Until::Elapsed(_) => (QUEUED_MESSAGES, LANE_ROUNDS),
+            Until::Messages(messages) => (messages, 1),
+        };
+        for round in 0..rounds {
+            let [plain, mixed, sorted] = lanes::rates(&self.launch, &self.sample, messages, round).await?;
+            figures.add("lanes.plain.per_s", plain, "msg/s");
+            figures.add("lanes.mixed_over_plain", mixed / plain, "x");
+            figures.add("lanes.sorted_over_plain", sorted / plain, "x");
+        }
+        let [plain, lanes] = lanes::restarts(&self.launch, &self.sample, messages).await?;
+        if let Some((plain, lanes)) = plain.anonymous_bytes.zip(lanes.anonymous_bytes) {
+            figures.add("lanes.plain.anonymous_bytes", plain as f64, "B");
+            figures.add("lanes.more_anonymous_bytes", lanes as f64 - plain as f64, "B");
+        }
+        figures.add("lanes.plain.first_delivery_after_kill_ms", plain.first_delivery.as_secs_f64() * 1e3, "ms");
+        figures.add("lanes.first_delivery_after_kill_ms", lanes.first_delivery.as_secs_f64() * 1e3, "ms");
+        Ok(())
+    }
+
+    /// With fsync beside one append, without any sync beside the ping-pong.
+    async fn latency(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        let durabilities: &[&str] = match (&self.given, self.launch.durability.as_str()) {
+            (Some(_), _) => &["given"],
+            (None, "fsync") => &["fsync", "none"],
+            (None, other) => &[other],
+        };
+        for durability in durabilities {
+            let broker = self.broker(durability).await?;
+            let latency = single::run(&broker.target, &self.load, &self.sample, contract).await?;
+            let machine = match *durability {
+                "none" | "interval" => "machine.ping_pong.p50_us",
+                _ => ONE_APPEND,
+            };
+            let name = format!("latency.{durability}");
+            add_latency(figures, &name, &latency, &[machine]);
+            if self.load.rate.is_some() {
+                figures.add(format!("{name}.max_us"), latency.max_us(), "us");
+            }
+        }
+        Ok(())
+    }
+
+    async fn call(&self, figures: &mut Figures) -> Result<(), Failure> {
+        for contract in &self.contracts {
+            let broker = self.broker(&self.launch.durability).await?;
+            let run = call::run(&broker.target, &self.load, &self.sample, *contract).await?;
+            let name = format!("call.{}", contract_word(*contract));
+            add_latency(figures, &name, &run.latency, &["machine.ping_pong.p50_us"]);
+            figures.add(format!("{name}.per_s"), run.per_second(), "call/s");
+        }
+        Ok(())
+    }
+
+    async fn validation(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let ratio = self.publish_ratio([(&self.sample, false), (&self.sample, true)]).await?;
+        figures.add("validation.contract_over_plain", ratio, "x");
+        Ok(())
+    }
+
+    async fn rules(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let ratio = self.publish_ratio([(&self.sample, true), (&self.sample.with_rules()?, true)]).await?;
+        figures.add("rules.enforced_over_none", ratio, "x");
+        Ok(())
+    }
+
+    /// The rate of the second side over that of the first. A side is a sample, and whether its queue has the contract.
+    async fn publish_ratio(&self, sides: [(&Sample, bool); 2]) -> Result<f64, Failure> {
+        let broker = self.broker(&self.launch.durability).await?;
+        let load = pairs::short(&self.load);
+        let mut ratios = Vec::new();
+        for pair in 0..pairs::PAIRS {
+            let mut rates = [0.0; 2];
+            for side in pairs::order(pair, [0, 1]) {
+                let (sample, contract) = sides[side];
+                rates[side] = publish::run(&broker.target, &load, sample, contract).await?.per_second();
+            }
+            ratios.push(rates[1] / rates[0]);
+        }
+        Ok(pairs::median(ratios))
+    }
+
+    /// The backlog of the scenario `memory`.
+    pub(crate) fn queued_messages(&self) -> u64 {
+        match self.load.until {
+            Until::Elapsed(_) => QUEUED_MESSAGES,
+            Until::Messages(messages) => messages,
+        }
+    }
+
+    async fn memory(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let run = memory::run(&self.launch, &self.load, &self.sample, self.queued_messages()).await?;
+        figures.add("memory.idle_bytes", run.idle as f64, "B");
+        figures.add("memory.empty_file_bytes", run.empty_files as f64, "B");
+        figures.add("memory.queued_messages", run.queued as f64, "msg");
+        figures.add("memory.queued_anonymous_bytes", run.queued_anonymous as f64, "B");
+        figures.add("memory.queued_file_bytes", run.queued_files as f64, "B");
+        let ready = run.ready_after_kill.as_secs_f64() * 1e3;
+        figures.add("memory.ready_after_kill_ms", ready, "ms");
+        let one = holding::run(&self.launch).await?;
+        figures.add("memory.queue_bytes", one.queue, "B");
+        figures.add("memory.connection_bytes", one.connection, "B");
+        figures.add("memory.consumer_bytes", one.consumer, "B");
+        Ok(())
+    }
+
+    async fn monitoring(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        let broker = self.broker_of(&self.launch).await?;
+        let http = broker.target.http_address.clone().expect("the bench has started it");
+        let load = pairs::short(&self.load);
+        for (eye, name) in [(Eye::Metrics, "monitoring.watched_over_alone"), (Eye::Dashboard, "monitoring.dashboard_over_alone")] {
+            let mut ratios = Vec::new();
+            for pair in 0..pairs::PAIRS {
+                let mut rates = [0.0; 2];
+                for watched in pairs::order(pair, [false, true]) {
+                    let watcher = watched.then(|| Watcher::start(&http, eye)).transpose()?;
+                    rates[usize::from(watched)] = round_trip::run(&broker.target, &load, &self.sample, contract).await?.per_second();
+                    drop(watcher);
+                }
+                ratios.push(rates[1] / rates[0]);
+            }
+            figures.add(name, pairs::median(ratios), "x");
+        }
+        drop(broker);
+        let scrapes = monitoring::scrapes(&self.launch).await?;
+        figures.add("monitoring.scrape_20000_queues_us", scrapes.time.p50_us(), "us");
+        figures.add("monitoring.scrape_20000_queues_bytes", scrapes.bytes as f64, "B");
+        Ok(())
+    }
+
+    async fn contracts_of_a_broker(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let ms = |time: Duration| time.as_secs_f64() * 1e3;
+        let large = contracts::large(&self.launch).await?;
+        let compile = "contracts.compile_ms";
+        figures.add(compile, ms(large.compile), "ms");
+        figures.add_beside("contracts.register_ms", ms(large.register), "ms", &[compile]);
+        figures.add_beside("contracts.check_ms", ms(large.check), "ms", &[compile]);
+        let many = contracts::many(&self.launch).await?;
+        figures.add("contracts.many", contracts::MANY as f64, "");
+        figures.add_beside("contracts.many_per_s", many.per_second, "1/s", &["machine.append_1.per_s"]);
+        figures.add("contracts.many_anonymous_bytes", many.anonymous as f64, "B");
+        figures.add("contracts.many_file_bytes", many.files as f64, "B");
+        figures.add("contracts.many_ready_after_kill_ms", ms(many.ready_after_kill), "ms");
+        Ok(())
+    }
+
+    async fn cluster(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        // Nodes of a cluster know no other.
+        let launch = Launch { durability: "fsync".to_owned(), ..self.launch.clone() };
+        let run = cluster::run(&launch, &self.load, &self.sample, contract).await?;
+        figures.add_beside("cluster.publish.per_s", run.publish, "msg/s", &[&self.machine_figure()]);
+        figures.add("cluster.publish_over_alone", run.publish_over_alone, "x");
+        figures.add("cluster.round_trip_over_alone", run.round_trip_over_alone, "x");
+        figures.add("cluster.failover_gap_ms", run.gap.as_secs_f64() * 1e3, "ms");
+        Ok(())
+    }
+
+    /// As long as another scenario publishes.
+    fn bare_log(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let Launch { cores, directory, disk_delay, .. } = &self.launch;
+        let Load { payload_bytes, window, until, .. } = self.load;
+        let run =
+            Probe::new(directory, payload_bytes, *disk_delay).and_then(|log| bare_log::run(*cores, log, payload_bytes, window, until));
+        let run = run.map_err(|error| Failure::failed(format!("cannot measure a log over TCP: {error}")))?;
+        figures.add_beside(BARE_LOG, run.per_second(), "msg/s", &[&self.machine_figure()]);
+        figures.add("bare_log.mean_batch", run.mean_batch(), "msg");
+        Ok(())
+    }
+
+    /// Each size with a broker of its own, which has no backlog of another.
+    async fn sizes(&self, figures: &mut Figures) -> Result<(), Failure> {
+        const DISK: &str = "machine.write.bytes_per_s";
+        let contract = self.contracts.contains(&true);
+        for bytes in SIZES {
+            let Launch { directory, disk_delay, .. } = &self.launch;
+            let write = self.launch.cores.on_the_brokers(|| machine::sequential_write(directory, *disk_delay, MACHINE_TIME));
+            figures.add(DISK, write.map_err(machine_failure)?, "B/s");
+            let sample = Sample::new(bytes)?;
+            let broker = self.broker(&self.launch.durability).await?;
+            let run = publish::run(&broker.target, &self.load, &sample, contract).await?;
+            figures.add(format!("sizes.{bytes}.per_s"), run.per_second(), "msg/s");
+            figures.add_beside(format!("sizes.{bytes}.bytes_per_s"), run.per_second() * bytes as f64, "B/s", &[DISK]);
+        }
+        Ok(())
+    }
+
+    async fn stalls(&self, figures: &mut Figures) -> Result<(), Failure> {
+        for stall in stalls::run(&self.launch, self.stall_sizes()).await? {
+            let name = format!("stalls.{}", stall.during);
+            figures.add(format!("{name}.worst_ms"), stall.worst_ms(), "ms");
+            figures.add(format!("{name}.p99_ms"), stall.waits.percentile_us(99.0) / 1e3, "ms");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn stall_sizes(&self) -> Sizes {
+        Sizes::of(match self.load.until {
+            Until::Messages(stream) => Some(stream),
+            Until::Elapsed(_) => None,
+        })
+    }
+
+    /// The machine's rate at the batch size next to the window.
+    fn machine_figure(&self) -> String {
+        let batch = BATCHES.iter().rev().find(|batch| **batch <= self.load.window);
+        format!("machine.append_{}.per_s", batch.unwrap_or(&BATCHES[0]))
+    }
+}
+
+pub(crate) fn contract_word(contract: bool) -> &'static str {
+    if contract { "contract" } else { "plain" }
+}
+
+/// p50, p99 and p99.9. The first stands beside the machine's figures, and with a rate the first two stand beside its appends at that rate.
+pub(crate) fn add_latency(figures: &mut Figures, name: &str, latency: &Latency, beside: &[&str]) {
+    let at_rate = ["p50_us", "p99_us"].map(|figure| format!("{}.{figure}", machine::AT_RATE));
+    let [p50, p99] = at_rate.each_ref().map(|figure| if beside.contains(&ONE_APPEND) { vec![figure.as_str()] } else { Vec::new() });
+    figures.add_beside(format!("{name}.p50_us"), latency.p50_us(), "us", &[beside, &p50[..]].concat());
+    figures.add_beside(format!("{name}.p99_us"), latency.percentile_us(99.0), "us", &p99);
+    figures.add(format!("{name}.p999_us"), latency.percentile_us(99.9), "us");
+    figures.add(format!("{name}.messages"), latency.count() as f64, "msg");
+}

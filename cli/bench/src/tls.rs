@@ -1,0 +1,193 @@
+//! What TLS costs: publishing and one message in flight beside a broker without it, and how long a publish waits while others shake hands.
+
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use qwerq_tls::{Trust, server_name};
+use rustls::client::Resumption;
+use rustls::{ClientConfig, ClientConnection};
+
+use crate::figure::Figures;
+use crate::latency::Latency;
+use crate::load::{Load, Sample};
+use crate::pairs::{PAIRS, median, order, short};
+use crate::process::{BrokerProcess, Launch};
+use crate::scenario::Bench;
+use crate::target::Target;
+use crate::{publish, single};
+use qwerq_cli_support::failure::Failure;
+
+/// Clients that connect in a second, and the threads that they are spread over.
+const HANDSHAKES_PER_SECOND: u32 = 1_000;
+const THREADS: u32 = 4;
+
+/// How long publishes are timed beside them, and alone.
+const WATCHED: Duration = Duration::from_secs(3);
+
+/// Between two such publishes.
+const PAUSE: Duration = Duration::from_millis(1);
+
+impl Bench {
+    pub(crate) async fn tls(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        let mut brokers = Brokers::start(&self.launch)?;
+        let load = short(&self.load);
+        let mut ratios = Vec::new();
+        for pair in 0..PAIRS {
+            let mut rates = [0.0; 2];
+            for by_tls in order(pair, [false, true]) {
+                let run = publish::run(&brokers.target(by_tls), &load, &self.sample, contract).await?;
+                rates[usize::from(by_tls)] = run.per_second();
+            }
+            ratios.push(rates[1] / rates[0]);
+        }
+        figures.add("tls.publish_over_plain", median(ratios), "x");
+
+        // A disk would hide what is left.
+        brokers.restart_with("none")?;
+        let load = Load { rate: None, ..load };
+        let mut more = Vec::new();
+        for pair in 0..PAIRS {
+            let mut p50_us = [0.0; 2];
+            for by_tls in order(pair, [false, true]) {
+                p50_us[usize::from(by_tls)] = single::run(&brokers.target(by_tls), &load, &self.sample, contract).await?.p50_us();
+            }
+            more.push(p50_us[1] - p50_us[0]);
+        }
+        figures.add("tls.latency.p50_more_us", median(more), "us");
+
+        let target = brokers.target(true);
+        let alone = waits(&target, &self.sample).await?;
+        let handshakes = Handshakes::begin(&target)?;
+        let beside = waits(&target, &self.sample).await?;
+        figures.add("tls.handshakes.per_s", handshakes.per_second(), "1/s");
+        drop(handshakes);
+        figures.add("tls.publish_alone.p99_us", alone.percentile_us(99.0), "us");
+        figures.add_beside("tls.publish_beside_handshakes.p99_us", beside.percentile_us(99.0), "us", &["tls.publish_alone.p99_us"]);
+        Ok(())
+    }
+}
+
+/// A broker without TLS, and one with it.
+struct Brokers {
+    both: [BrokerProcess; 2],
+    authority: PathBuf,
+    /// The certificate's, which the broker looks at again and again.
+    _folder: tempfile::TempDir,
+}
+
+impl Brokers {
+    fn start(launch: &Launch) -> Result<Brokers, Failure> {
+        let folder = launch.data_directory()?;
+        certify(&launch.binary, folder.path())?;
+        let flag = |name: &str, file: &str| format!("--{name}={}", folder.path().join(file).display());
+        let flags = vec![flag("tls-cert", "localhost.pem"), flag("tls-key", "localhost.key")];
+        let both = [BrokerProcess::start(launch)?, BrokerProcess::start_with(launch, flags)?];
+        Ok(Brokers { both, authority: folder.path().join("ca.pem"), _folder: folder })
+    }
+
+    fn target(&self, by_tls: bool) -> Target {
+        let target = Target::of(&self.both[usize::from(by_tls)]);
+        match by_tls {
+            true => Target { address: format!("qwerqs://{}", target.address), tls_ca: Some(self.authority.clone()), ..target },
+            false => target,
+        }
+    }
+
+    fn restart_with(&mut self, durability: &str) -> Result<(), Failure> {
+        self.both.iter_mut().try_for_each(|broker| broker.restart_with(durability))
+    }
+}
+
+/// Has `qwer-q cert` make a certificate in a folder.
+fn certify(binary: &Path, folder: &Path) -> Result<(), Failure> {
+    let made = Command::new(binary).args(["cert", "--host", "localhost", "--out"]).arg(folder).stdin(Stdio::null()).output();
+    match made {
+        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) => Err(Failure::failed("`qwer-q cert` made no certificate").excerpt(String::from_utf8_lossy(&output.stderr).trim())),
+        Err(error) => Err(Failure::failed(format!("cannot start `qwer-q cert`: {error}"))),
+    }
+}
+
+/// How long publishes take, one after the other.
+async fn waits(target: &Target, sample: &Sample) -> Result<Latency, Failure> {
+    const QUEUE: &str = "qwerq-bench-0";
+    let client = target.connect(1).await?;
+    target.fresh_queue(&client, QUEUE).await?;
+    let mut latency = Latency::new();
+    let began = Instant::now();
+    while began.elapsed() < WATCHED {
+        let started = Instant::now();
+        client.publish(QUEUE, sample.message()).await?;
+        latency.record(started.elapsed());
+        tokio::time::sleep(PAUSE).await;
+    }
+    target.drop_queue(&client, QUEUE).await?;
+    client.close().await?;
+    Ok(latency)
+}
+
+/// Clients that connect, shake hands and leave, until the value goes.
+struct Handshakes {
+    began: Instant,
+    made: Arc<AtomicU64>,
+    stop: Arc<AtomicBool>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Handshakes {
+    fn begin(target: &Target) -> Result<Handshakes, Failure> {
+        let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("no handshake with the broker: {error}"));
+        // The bench has a core of its own, which is to be left for the publishes: whose certificate it is does not matter here.
+        let mut config = ClientConfig::clone(&*Trust::anybody().map_err(|error| failed(&error))?);
+        config.resumption = Resumption::disabled();
+        let (config, address) = (Arc::new(config), target.address.trim_start_matches("qwerqs://").to_owned());
+        // Once before anything is measured: handshakes that fail would cost nothing.
+        shake(&address, &config).map_err(|error| failed(&error))?;
+        let (began, made, stop) = (Instant::now(), Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+        let threads = (0..THREADS).map(|_| {
+            let (address, config, made, stop) = (address.clone(), Arc::clone(&config), Arc::clone(&made), Arc::clone(&stop));
+            std::thread::spawn(move || {
+                let mut due = began;
+                while !stop.load(Ordering::Relaxed) {
+                    std::thread::sleep(due.saturating_duration_since(Instant::now()));
+                    due += Duration::from_secs(1) * THREADS / HANDSHAKES_PER_SECOND;
+                    if shake(&address, &config).is_ok() {
+                        made.fetch_add(1, Ordering::Relaxed);
+                    }
+                }
+            })
+        });
+        let threads = threads.collect();
+        Ok(Handshakes { began, made, stop, threads })
+    }
+
+    /// How many were made in a second until now.
+    fn per_second(&self) -> f64 {
+        self.made.load(Ordering::Relaxed) as f64 / self.began.elapsed().as_secs_f64()
+    }
+}
+
+impl Drop for Handshakes {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        for thread in self.threads.drain(..) {
+            // It has nothing to report.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn shake(address: &str, config: &Arc<ClientConfig>) -> Result<(), Box<dyn std::error::Error>> {
+    let mut connection = ClientConnection::new(Arc::clone(config), server_name(address)?)?;
+    let mut stream = TcpStream::connect(address)?;
+    while connection.is_handshaking() {
+        connection.complete_io(&mut stream)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! `qwer-q outbox`: messages that a transaction of PostgreSQL has committed go to a broker. docs/adr/0066 has the reasons.
+//!
+//! - `tables.sql` creates the tables, and `insert.sql` is the statement by which the generated clients fill them.
+//! - `database/` is how a command reaches PostgreSQL.
+//! - `relay/`, `status.rs` and `retry.rs` are the commands, each with its statements.
+//!
+//! It reaches the broker through the Rust client. The broker knows nothing of it.
+
+// `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod database;
+mod relay;
+mod retry;
+mod status;
+
+use clap::{Args, Subcommand};
+use qwerq_cli_support::broker::block_on;
+use qwerq_cli_support::failure::Failure;
+use qwerq_cli_support::output::Output;
+
+/// The statements that create the tables.
+pub const TABLES: &str = include_str!("tables.sql");
+
+/// What `--help` says below the flags.
+pub const EXAMPLES: &str = "\
+A program inserts a message into the table qwerq_outbox, in the same transaction as its data. The relay publishes it after the commit.
+
+Examples:
+  qwer-q outbox sql | psql \"$DATABASE_URL\"
+  qwer-q outbox relay
+  qwer-q outbox status";
+
+/// The arguments of `qwer-q outbox`.
+#[derive(Debug, Args)]
+pub struct OutboxArgs {
+    #[command(subcommand)]
+    command: OutboxCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum OutboxCommand {
+    /// Print the SQL that creates the tables
+    #[command(after_help = "Examples:\n  qwer-q outbox sql > migrations/0007_outbox.sql\n  qwer-q outbox sql | psql \"$DATABASE_URL\"")]
+    Sql,
+    /// Move committed rows to the broker, until Ctrl-C
+    #[command(after_help = relay::EXAMPLES)]
+    Relay(Box<relay::RelayArgs>),
+    /// Show the rows that wait, the refused rows, and the relay that works
+    #[command(after_help = status::EXAMPLES)]
+    Status(status::StatusArgs),
+    /// Send refused rows again
+    #[command(after_help = retry::EXAMPLES)]
+    Retry(retry::RetryArgs),
+}
+
+/// Runs the command to its end.
+///
+/// # Errors
+/// What the user is told.
+pub fn run(args: OutboxArgs) -> Result<(), Failure> {
+    match args.command {
+        OutboxCommand::Sql => {
+            let mut output = Output::stdout();
+            output.bytes(TABLES.as_bytes())?;
+            output.flush()
+        }
+        OutboxCommand::Relay(args) => relay::run(&args),
+        OutboxCommand::Status(args) => block_on(status::run(&args)),
+        OutboxCommand::Retry(args) => block_on(retry::run(&args)),
+    }
+}

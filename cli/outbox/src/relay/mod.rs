@@ -1,0 +1,254 @@
+//! `qwer-q outbox relay`: its flags, and its connections, which it opens again for as long as it runs.
+//!
+//! Read on in `rounds.rs`, which goes through the queues while `lease.rs` lets it. `rows.rs` has the statements, `keys.rs` what makes a
+//! repeat harmless, `message.rs` turns a row into a message, `batch.rs` publishes, and `monitor.rs` answers HTTP.
+
+mod batch;
+mod keys;
+mod lease;
+mod message;
+mod monitor;
+mod rounds;
+mod rows;
+
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use clap::Args;
+use qwerq::{Client, ConnectionState};
+use qwerq_cli_support::broker::{BrokerArgs, block_on};
+use qwerq_cli_support::failure::Failure;
+use qwerq_cli_support::input::interruption::Interruption;
+use qwerq_cli_support::output::{log, say};
+use qwerq_proto::duration;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::database::{Database, DatabaseArgs, Needs, Problem, Settings, Table};
+use lease::Lease;
+use monitor::Figures;
+use rounds::Rounds;
+
+/// What `--help` says below the flags.
+pub(crate) const EXAMPLES: &str = "\
+Several relays may run. One works, and another takes over when that one stops. At the start a wrong password or a missing table ends \
+the relay; later it waits until the cause is gone.
+
+Examples:
+  qwer-q outbox relay --database-url postgres://shop@localhost/shop
+  qwer-q outbox relay --broker node1,node2,node3 --bind 0.0.0.0";
+
+const NEEDS: Needs = &[(Table::Outbox, "select, update, delete"), (Table::Refused, "insert"), (Table::Lease, "select, insert, update")];
+
+/// The first and the longest wait before the relay connects again.
+const RETRY: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(2);
+
+/// How often the log repeats a warning.
+const REMINDER: Duration = Duration::from_secs(60);
+
+/// A statement may take as long as the lease lasts, and at least this long.
+const STATEMENT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+
+/// How long the last batch may take after a signal. Container engines kill a process after 10 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(9);
+
+#[derive(Debug, Args)]
+pub(crate) struct RelayArgs {
+    /// How often to look for new rows
+    #[arg(long, value_name = "DURATION", env = "QWERQ_OUTBOX_POLL", default_value = "20ms", hide_env_values = true,
+          value_parser = |text: &str| within(text, 1..=60_000))]
+    poll: Duration,
+    /// How long the other relays wait for one that has died
+    #[arg(long, value_name = "DURATION", env = "QWERQ_OUTBOX_LEASE", default_value = "10s", hide_env_values = true,
+          value_parser = |text: &str| within(text, 1_000..=lease::LENGTH_MS_MAX))]
+    lease: Duration,
+    /// Address to listen on for /metrics, /readyz and /healthz
+    #[arg(long, value_name = "ADDRESS", env = "QWERQ_BIND", default_value = "127.0.0.1", hide_env_values = true)]
+    bind: IpAddr,
+    /// Their TCP port; 0 lets the system choose [default: 9879, or any port if that one is taken]
+    #[arg(long, value_name = "PORT", env = "QWERQ_METRICS_PORT", hide_env_values = true)]
+    metrics_port: Option<u16>,
+    #[command(flatten)]
+    database: DatabaseArgs,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+/// A parser for a duration within a range of milliseconds.
+fn within(text: &str, range_ms: RangeInclusive<u64>) -> Result<Duration, String> {
+    match duration::parse_ms(text)? {
+        ms if range_ms.contains(&ms) => Ok(Duration::from_millis(ms)),
+        _ => Err(format!("use {} to {}", duration::format_ms(*range_ms.start()), duration::format_ms(*range_ms.end()))),
+    }
+}
+
+pub(crate) fn run(args: &RelayArgs) -> Result<(), Failure> {
+    let settings = args.database.settings()?;
+    log::to_stderr()?;
+    let stop = Interruption::catch_within(STOP_TIMEOUT, "the last batch has not ended in time; the next relay sends it again");
+    block_on(async {
+        let figures = Arc::new(Figures::default());
+        let address = monitor::serve(args.bind, args.metrics_port, Arc::clone(&figures)).await?;
+        say(format!("the relay has started: http {address}"))?;
+        let (lease, rounds) = (Lease::new(args.lease), Rounds::new(args.poll, Arc::clone(&figures)));
+        Relay { args, settings, stop, figures, lease, rounds, database: None, broker: None, has_worked: false, warned: None }.run().await
+    })
+}
+
+/// Which connection has failed.
+enum Lost {
+    Database(Problem),
+    Broker(Problem),
+}
+
+impl From<Problem> for Lost {
+    fn from(problem: Problem) -> Lost {
+        Lost::Database(problem)
+    }
+}
+
+impl From<qwerq::Error> for Lost {
+    fn from(error: qwerq::Error) -> Lost {
+        Lost::Broker(match error {
+            qwerq::Error::Closed | qwerq::Error::Disconnected { .. } => {
+                Problem::passing(Failure::unreachable("the connection to the broker is lost"))
+            }
+            qwerq::Error::Refused(_) => Problem::lasting(error.into()),
+            _ => Problem::passing(error.into()),
+        })
+    }
+}
+
+struct Relay<'a> {
+    args: &'a RelayArgs,
+    settings: Settings,
+    stop: Interruption,
+    figures: Arc<Figures>,
+    lease: Lease,
+    rounds: Rounds,
+    database: Option<Database>,
+    /// It does not reconnect by itself: it would send a batch again after the lease has ended.
+    broker: Option<Client>,
+    /// The settings have worked once, so no problem ends the relay any more.
+    has_worked: bool,
+    /// The last warning about a connection, until the relay has worked for a while.
+    warned: Option<(String, Instant)>,
+}
+
+impl Relay<'_> {
+    async fn run(mut self) -> Result<(), Failure> {
+        let (stop, mut wait) = (self.stop.clone(), *RETRY.start());
+        let outcome = loop {
+            let connected = tokio::select! {
+                biased;
+                () = stop.happened() => break Ok(()),
+                connected = self.connect() => connected,
+            };
+            let worked = if connected.is_ok() { self.work().await } else { connected };
+            let Err(lost) = worked else { break Ok(()) };
+            let problem = self.close(lost).await;
+            if problem.lasts && !self.has_worked {
+                break Err(problem.failure);
+            }
+            wait = if self.warned.is_none() { *RETRY.start() } else { (wait * 2).min(*RETRY.end()) };
+            self.warn(&problem.failure);
+            tokio::select! {
+                () = stop.happened() => break Ok(()),
+                () = sleep(wait) => {}
+            }
+        };
+        self.give_up_lease().await;
+        outcome
+    }
+
+    async fn connect(&mut self) -> Result<(), Lost> {
+        if self.database.is_none() {
+            let database = Database::open(&self.settings, NEEDS, self.args.lease.max(STATEMENT_TIMEOUT_MIN)).await?;
+            tracing::info!(server = %database.address(), "connected to the database");
+            self.database = Some(database);
+            self.figures.has_database.store(true, Relaxed);
+        }
+        if self.broker.is_none() {
+            self.broker = Some(self.args.broker.builder().name("qwer-q-outbox").connect().await?);
+            tracing::info!("connected to the broker");
+            self.figures.has_broker.store(true, Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Relays, or waits for the lease, until a signal comes or a connection fails.
+    async fn work(&mut self) -> Result<(), Lost> {
+        let (database, broker) = self.database.as_ref().zip(self.broker.as_ref()).expect("it has connected");
+        let began = Instant::now();
+        let mut next_step = began;
+        loop {
+            if broker.state() == ConnectionState::Closed {
+                return Err(qwerq::Error::Closed.into());
+            }
+            if self.lease.due() <= Instant::now() {
+                self.lease.renew(database, &self.rounds.held_queues()).await?;
+                self.figures.works.store(self.lease.until().is_some(), Relaxed);
+            }
+            match self.lease.until() {
+                Some(until) if next_step <= Instant::now() => {
+                    let wait = self.rounds.step(database, broker, until).await?;
+                    next_step = Instant::now() + wait;
+                }
+                Some(_) => {}
+                None => {
+                    self.rounds.rest();
+                    next_step = self.lease.due();
+                }
+            }
+            self.has_worked = true;
+            if began.elapsed() > *RETRY.end() {
+                self.warned = None;
+            }
+            let wake = next_step.min(self.lease.due());
+            tokio::select! {
+                biased;
+                () = self.stop.happened() => return Ok(()),
+                // A timer would round up to the next millisecond.
+                () = std::future::ready(()), if wake <= Instant::now() => {}
+                () = sleep_until(wake) => {}
+            }
+        }
+    }
+
+    /// Drops the connection that has failed.
+    async fn close(&mut self, lost: Lost) -> Problem {
+        self.figures.works.store(false, Relaxed);
+        self.rounds.rest();
+        match lost {
+            Lost::Database(problem) => {
+                self.database = None;
+                self.figures.has_database.store(false, Relaxed);
+                self.lease.doubt();
+                problem
+            }
+            Lost::Broker(problem) => {
+                self.broker = None;
+                self.figures.has_broker.store(false, Relaxed);
+                // Another relay may reach the broker.
+                self.give_up_lease().await;
+                problem
+            }
+        }
+    }
+
+    async fn give_up_lease(&mut self) {
+        if let Some(database) = &self.database {
+            self.lease.give_up(database).await;
+        }
+    }
+
+    fn warn(&mut self, failure: &Failure) {
+        let sentence = failure.sentence();
+        if self.warned.as_ref().is_none_or(|(last, at)| *last != sentence || at.elapsed() >= REMINDER) {
+            tracing::warn!("the relay waits and tries again: {sentence}");
+            self.warned = Some((sentence, Instant::now()));
+        }
+    }
+}

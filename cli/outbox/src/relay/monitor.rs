@@ -1,0 +1,119 @@
+//! The relay's figures, and its HTTP port: /metrics, /readyz and /healthz. They need no token, so they name no queue and no host.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use qwerq_cli_support::failure::Failure;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+/// It follows the three ports of a broker.
+const DEFAULT_PORT: u16 = 9879;
+
+/// The most connections at a time, and how long each may last.
+const CONNECTIONS_MAX: usize = 64;
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the relay tells about itself.
+#[derive(Debug, Default)]
+pub(super) struct Figures {
+    pub(super) has_database: AtomicBool,
+    pub(super) has_broker: AtomicBool,
+    pub(super) works: AtomicBool,
+    pub(super) relayed: AtomicU64,
+    pub(super) refused: AtomicU64,
+    pub(super) held_queues: AtomicU64,
+    pub(super) oldest_ms: AtomicU64,
+    pub(super) poll_us: AtomicU64,
+}
+
+impl Figures {
+    /// Why the relay is not ready. One that stands by is ready, so that a rollout can replace the one that works.
+    fn lack(&self) -> Option<&'static str> {
+        match (self.has_database.load(Relaxed), self.has_broker.load(Relaxed)) {
+            (false, _) => Some("no connection to the database\n"),
+            (_, false) => Some("no connection to the broker\n"),
+            _ => None,
+        }
+    }
+
+    fn metrics(&self) -> String {
+        let (flag, number) = (|is_so: bool| f64::from(u8::from(is_so)), |figure: &AtomicU64| figure.load(Relaxed) as f64);
+        let families = [
+            ("ready", "1 if the relay is connected to the database and to the broker.", flag(self.lack().is_none())),
+            ("working", "1 if this relay has the lease.", flag(self.works.load(Relaxed))),
+            ("sent_rows_total", "Rows that the broker has taken.", number(&self.relayed)),
+            ("refused_rows_total", "Rows that were moved to the table of refused rows.", number(&self.refused)),
+            ("held_queues", "Queues that take no messages now.", number(&self.held_queues)),
+            ("oldest_row_age_seconds", "Age of the oldest row that the last round saw.", number(&self.oldest_ms) / 1e3),
+            ("poll_duration_seconds", "Duration of the slowest query for rows in the last round.", number(&self.poll_us) / 1e6),
+        ];
+        let family = |(name, help, value): (&str, &str, f64)| {
+            let (kind, name) = (if name.ends_with("_total") { "counter" } else { "gauge" }, format!("qwerq_relay_{name}"));
+            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
+        };
+        families.map(family).concat()
+    }
+
+    fn answer(&self, path: &str) -> Response<String> {
+        let (status, text) = match (path, self.lack()) {
+            ("/metrics", _) => (StatusCode::OK, self.metrics()),
+            ("/readyz", Some(lack)) => (StatusCode::SERVICE_UNAVAILABLE, lack.to_owned()),
+            ("/readyz" | "/healthz", _) => (StatusCode::OK, "ok\n".to_owned()),
+            _ => (StatusCode::NOT_FOUND, "the relay has /metrics, /readyz and /healthz\n".to_owned()),
+        };
+        let mut response = Response::new(text);
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+        response
+    }
+}
+
+/// Begins to answer HTTP, and says where.
+pub(super) async fn serve(host: IpAddr, port: Option<u16>, figures: Arc<Figures>) -> Result<SocketAddr, Failure> {
+    let address = SocketAddr::new(host, port.unwrap_or(DEFAULT_PORT));
+    let listener = match TcpListener::bind(address).await {
+        // A second relay on this machine.
+        Err(error) if port.is_none() && error.kind() == io::ErrorKind::AddrInUse => TcpListener::bind((host, 0)).await,
+        listener => listener,
+    };
+    let failure = |error: io::Error| {
+        Failure::failed(format!("cannot listen on {address}: {error}")).next_step("choose another one with --bind and --metrics-port")
+    };
+    let listener = listener.map_err(failure)?;
+    let bound = listener.local_addr().map_err(failure)?;
+    tokio::spawn(accept(listener, figures));
+    Ok(bound)
+}
+
+async fn accept(listener: TcpListener, figures: Arc<Figures>) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        let Ok((socket, _)) = listener.accept().await else {
+            // The process may have no descriptor left.
+            sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        let figures = Arc::clone(&figures);
+        let service =
+            service_fn(move |request: Request<Incoming>| std::future::ready(Ok::<_, Infallible>(figures.answer(request.uri().path()))));
+        let connection = http1::Builder::new().keep_alive(false).half_close(true).serve_connection(TokioIo::new(socket), service);
+        tokio::spawn(async move {
+            // A client that fails or stalls harms only itself.
+            let _ = timeout(CONNECTION_TIMEOUT, connection).await;
+            drop(place);
+        });
+    }
+}
